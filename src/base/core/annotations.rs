@@ -2,8 +2,8 @@
 
 use crate::{ExchangeName, QueueName, RoutingKey};
 
-/// Facts that routing and queues act upon. The front end reads them from the properties at a publish, and writes what the
-/// broker added into the properties at a delivery. They are stored with the message.
+/// Message metadata that routing and queues act on. The front end reads it from the properties on publish, and writes
+/// the broker's additions into the properties on delivery. It is stored with the message.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Annotations {
     /// Further routing keys that consumers see.
@@ -20,18 +20,18 @@ pub struct Annotations {
     pub was_delayed: bool,
     /// Where and why the message was dead-lettered: one for each queue and reason, the latest first.
     pub deaths: Vec<Death>,
-    /// Failed deliveries from its present queue, where that counts them. It is set at a delivery.
+    /// The number of failed deliveries from the current queue, if that queue counts them. Set on delivery.
     pub delivery_count: u32,
 }
 
 impl Annotations {
-    /// The form that a [`Message`](crate::Message) has: none where they say nothing.
+    /// Converts to the form that a [`Message`](crate::Message) holds: `None` if all fields have their defaults.
     #[must_use]
     pub fn boxed(self) -> Option<Box<Self>> {
         (self != Self::default()).then(|| Box::new(self))
     }
 
-    /// About how many bytes they take when they are stored.
+    /// Returns the approximate stored size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         const NUMBERS: usize = 32;
@@ -58,7 +58,7 @@ pub struct Death {
     pub exchange: ExchangeName,
     /// The keys that it had been published with: with CC, without BCC.
     pub routing_keys: Vec<RoutingKey>,
-    /// The time to live that it had by itself, in milliseconds.
+    /// The original per-message time to live, in milliseconds.
     pub original_ttl: Option<u64>,
     /// The message had not been dead-lettered before.
     pub is_first: bool,
@@ -67,7 +67,7 @@ pub struct Death {
 /// Why a message was dead-lettered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DeathReason {
-    /// A consumer did not want it.
+    /// A consumer rejected it.
     Rejected,
     /// Its time to live ran out.
     Expired,
@@ -78,7 +78,7 @@ pub enum DeathReason {
 }
 
 impl DeathReason {
-    /// RabbitMQ's word for it.
+    /// Returns RabbitMQ's name for the reason.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

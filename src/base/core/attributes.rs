@@ -8,7 +8,8 @@ pub const MAX_TTL: u64 = 315_360_000_000;
 /// The longest delay, in milliseconds: a year of 366 days.
 pub const MAX_DELAY: u64 = 366 * 24 * 60 * 60 * 1000;
 
-/// An enum of which each variant has a word in arguments and policies. It is stored by position: new variants come last.
+/// Defines an enum whose variants have names in arguments and policies. It is stored by position, so add new variants
+/// last.
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$of_variant:meta])* $variant:ident = $word:literal,)* }) => {
         $(#[$doc])*
@@ -16,13 +17,13 @@ macro_rules! words {
         pub enum $name { $($(#[$of_variant])* #[serde(rename = $word)] $variant,)* }
 
         impl $name {
-            /// Its word in arguments and policies.
+            /// Returns the name used in arguments and policies.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }
 
-            /// The variant with this word, if there is one.
+            /// Returns the variant named `word`, if any.
             #[must_use]
             pub fn from_word(word: &str) -> Option<Self> {
                 match word { $($word => Some(Self::$variant),)* _ => None }
@@ -34,7 +35,7 @@ macro_rules! words {
 words! {
     /// Which of RabbitMQ's defaults a queue has. Both types are replicated and synced alike.
     QueueType {
-        /// No delivery limit, and priorities only where they are asked for.
+        /// No delivery limit, and priorities only on request.
         Classic = "classic",
         /// A delivery limit of 20, priorities from 0 to 31, and a consumer timeout of 30 minutes.
         Quorum = "quorum",
@@ -54,7 +55,7 @@ words! {
 }
 
 words! {
-    /// What becomes of a dead letter that no queue takes. One that a queue takes arrives exactly once either way.
+    /// What happens to a dead letter that no queue accepts. An accepted one arrives exactly once with either strategy.
     DeadLetterStrategy {
         /// It is dropped and counted.
         AtMostOnce = "at-most-once",
@@ -73,10 +74,10 @@ words! {
     }
 }
 
-/// The struct, and its stored form: a list of tagged fields. Tags go by position: new fields come last.
+/// Defines the struct and its stored form, a list of tagged fields. Tags are positional, so add new fields last.
 macro_rules! attributes {
     ($($(#[$doc:meta])* $field:ident as $tag:ident: $kind:ty,)*) => {
-        /// The rules of a queue. Each is none where it is not set.
+        /// The rules of a queue. A field is `None` if it is not set.
         #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
         #[serde(from = "Vec<Attribute>", into = "Vec<Attribute>")]
         pub struct QueueAttributes { $($(#[$doc])* pub $field: Option<$kind>,)* }
@@ -101,7 +102,7 @@ macro_rules! attributes {
         }
 
         impl QueueAttributes {
-            /// These, with those of `other` where these are not set.
+            /// Fills the unset attributes from `other`.
             #[must_use]
             pub fn or(self, other: Self) -> Self {
                 Self { $($field: self.$field.or(other.$field),)* }
@@ -111,25 +112,25 @@ macro_rules! attributes {
 }
 
 attributes! {
-    /// Whose defaults apply; classic where it is not set.
+    /// Selects the defaults. Classic if unset.
     queue_type as QueueType: QueueType,
     /// Milliseconds after which a message that waits expires, up to [`MAX_TTL`].
     message_ttl as MessageTtl: u64,
     /// Milliseconds without a consumer, a declaration or a get after which the queue is deleted, from 1 to [`MAX_TTL`].
     expires as Expires: u64,
-    /// The most messages that are ready.
+    /// The maximum number of ready messages.
     max_length as MaxLength: u64,
-    /// The most bytes of the bodies of messages that are ready.
+    /// The maximum total body size of ready messages, in bytes.
     max_length_bytes as MaxLengthBytes: u64,
-    /// What happens beyond these; drop-head where it is not set.
+    /// What happens when a length limit is exceeded. Drop-head if unset.
     overflow as Overflow: Overflow,
     /// The highest priority; a higher one counts as this.
     max_priority as MaxPriority: u8,
     /// Where dead letters are published; the empty name is the default exchange.
     dead_letter_exchange as DeadLetterExchange: String,
-    /// The key of dead letters; their own keys where it is not set.
+    /// The routing key of dead letters. If unset, they keep their own keys.
     dead_letter_routing_key as DeadLetterRoutingKey: String,
-    /// What becomes of a dead letter that no queue takes; at-most-once where it is not set.
+    /// What happens to a dead letter that no queue accepts. At-most-once if unset.
     dead_letter_strategy as DeadLetterStrategy: DeadLetterStrategy,
     /// Failed deliveries beyond which a message is dropped or dead-lettered; a negative number is no limit.
     delivery_limit as DeliveryLimit: i64,
@@ -137,14 +138,14 @@ attributes! {
     single_active_consumer as SingleActiveConsumer: bool,
     /// Milliseconds for which a consumer may leave a delivery unsettled.
     consumer_timeout as ConsumerTimeout: u64,
-    /// The order of deliveries; FIFO where it is not set.
+    /// The delivery order. FIFO if unset.
     order as Order: Order,
     /// Milliseconds for which each message waits before it is ready, up to [`MAX_DELAY`].
     delay as Delay: u64,
 }
 
 impl QueueAttributes {
-    /// Nothing is set.
+    /// Whether no attribute is set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()

@@ -12,7 +12,7 @@ use crate::{
 
 /// A node, as front ends see it. Cheap to clone.
 pub trait Broker: Clone + Send + Sync + 'static {
-    /// What [`Broker::open`] gives.
+    /// The session that [`Broker::open`] returns.
     type Session: Session;
 
     /// Checks a name and a password.
@@ -31,12 +31,12 @@ pub trait Broker: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Self::Session, Refusal>> + Send;
 }
 
-/// Names a publish that wants to be confirmed.
+/// Identifies a publish that needs a confirm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tag {
     /// The front end's channel.
     pub channel: u16,
-    /// The channel's count of publishes; the front end picks it, and gets it back in the confirm.
+    /// The publish's sequence number on the channel. The front end picks it and gets it back in the confirm.
     pub sequence: u64,
 }
 
@@ -45,30 +45,31 @@ pub struct Tag {
 pub enum Published {
     /// To at least one queue; the confirm, if one was asked for, comes as an event.
     Routed,
-    /// To no queue. No confirm will come. Given back so that it can be returned to its sender.
+    /// To no queue, so no confirm follows. Holds the message so that it can be returned to its publisher.
     Unroutable(Message),
 }
 
-/// A consumer that a client wants to have.
+/// A client's request for a consumer.
 #[derive(Debug, Clone)]
 pub struct Subscription {
     /// The queue.
     pub queue: QueueName,
-    /// The front end's channel, given back in its events.
+    /// The front end's channel, echoed in the consumer's events.
     pub channel: u16,
     /// The consumer's name on that channel, for people to read.
     pub tag: ByteString,
-    /// The most deliveries unsettled at a time; no limit where there is none.
+    /// The maximum number of unsettled deliveries. `None` means no limit.
     pub prefetch: Option<NonZeroU16>,
-    /// No other consumer may be there.
+    /// It must be the queue's only consumer.
     pub exclusive: bool,
-    /// A consumer of a higher priority is served first, while it has room.
+    /// A consumer with a higher priority is served first, as long as it has credit.
     pub priority: i32,
     /// The client does not acknowledge.
     pub no_ack: bool,
-    /// Where it begins, if the queue is a log, which says so of itself; at what comes next where there is none.
+    /// The start position, if the queue is a log (a property of the queue itself). `None` starts at the next new
+    /// message.
     pub position: Option<LogPosition>,
-    /// What it wants of a log; all of it where there is none.
+    /// Selects messages of a log. `None` selects all.
     pub filter: Option<LogFilter>,
 }
 
@@ -77,13 +78,13 @@ pub struct Subscription {
 pub struct QueueState {
     /// Its name.
     pub name: QueueName,
-    /// Messages ready to be handed out.
+    /// The number of messages ready for delivery.
     pub messages: u64,
     /// Consumers attached.
     pub consumers: u32,
 }
 
-/// What a get gave.
+/// The result of a get.
 #[derive(Debug)]
 pub struct Gotten {
     /// The message; it is unsettled.
@@ -92,41 +93,43 @@ pub struct Gotten {
     pub remaining: u64,
 }
 
-/// One client's connection to a virtual host. When it is dropped, its consumers go, what they hold goes back to its
-/// queues, and its exclusive queues are deleted.
+/// One client's connection to a virtual host. Dropping it cancels its consumers, requeues their unsettled messages and
+/// deletes its exclusive queues.
 ///
-/// Every request is bounded in time: where there is no leader or no majority for long, it is refused as
-/// [`Refusal::Unavailable`]. A purge, a deletion or an unbinding may be dropped at any point: it is asked for no further then,
-/// and leaves nothing stuck.
+/// Every request has a timeout: if there is no leader or no quorum for too long, it is refused with
+/// [`Refusal::Unavailable`]. The future of a purge, delete or unbind may be dropped at any point. The request is then
+/// not retried, and leaves nothing stuck.
 pub trait Session: Send + Sync + 'static {
-    /// More was read from the client. What it asks until the next call of this, it sent before now: where the session has to
-    /// learn first what there is, it does once for all of that. A front end that never says so has it learn each time.
+    /// Reports that more input was read from the client. All requests until the next call were sent before now, so if
+    /// the session must catch up first, once is enough for all of them. If a front end never calls this, the session
+    /// catches up each time.
     fn heard(&self) {}
 
-    /// Milliseconds since 1970, by the clocks of most nodes, as the messages of logs have it: this machine's clock may be wrong.
-    /// In doubt it is the earlier time; none where it is not known what the others say.
+    /// Returns the milliseconds since 1970 by the clocks of a majority of nodes, as used for messages in logs, because
+    /// the local clock may be wrong. In doubt, returns the earlier time. Returns `None` if the other nodes' times are
+    /// unknown.
     fn agreed_time(&self) -> Option<u64> {
         None
     }
 
-    /// Makes an exchange, or checks that the one that is there is the same.
+    /// Creates an exchange, or checks that the existing one is equivalent.
     fn declare_exchange(&self, exchange: ExchangeDeclaration) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Checks that an exchange is there.
+    /// Checks that an exchange exists.
     fn check_exchange(&self, name: &ExchangeName) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Deletes an exchange and its bindings; no error where it is not there.
+    /// Deletes an exchange and its bindings. A missing exchange is not an error.
     fn delete_exchange(&self, name: &ExchangeName, if_unused: bool)
     -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Makes a queue, or checks that the one that is there is the same.
+    /// Creates a queue, or checks that the existing one is equivalent.
     fn declare_queue(&self, queue: QueueDeclaration) -> impl Future<Output = Result<QueueState, Refusal>> + Send;
 
-    /// The state of a queue that must be there.
+    /// Returns the state of a queue, which must exist.
     fn check_queue(&self, name: &QueueName) -> impl Future<Output = Result<QueueState, Refusal>> + Send;
 
-    /// Deletes a queue, its bindings and its messages, and gives how many these were; 0 where it is not there.
-    /// For a log, `if_unused` is refused without `if_empty`.
+    /// Deletes a queue with its bindings and messages. Returns the number of messages, or 0 if the queue does not
+    /// exist. For a log, `if_unused` is refused without `if_empty`.
     fn delete_queue(
         &self,
         name: &QueueName,
@@ -134,28 +137,28 @@ pub trait Session: Send + Sync + 'static {
         if_empty: bool,
     ) -> impl Future<Output = Result<u64, Refusal>> + Send;
 
-    /// Removes the messages of a queue that are not handed out, and gives how many these were. Not of a log.
+    /// Removes all messages of a queue except unsettled ones, and returns their number. Not supported for logs.
     fn purge_queue(&self, name: &QueueName) -> impl Future<Output = Result<u64, Refusal>> + Send;
 
-    /// Binds a queue to an exchange; once more is no error.
+    /// Binds a queue to an exchange. Idempotent.
     fn bind(&self, binding: BindingDeclaration) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Removes a binding; no error where it is not there.
+    /// Removes a binding. A missing binding is not an error.
     fn unbind(&self, binding: BindingDeclaration) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Refuses where the user may not publish to an exchange now: for a front end to ask before it keeps a message that is not
-    /// whole. [`Session::publish`] checks by itself.
+    /// Checks that the user may currently publish to `exchange`. A front end calls this before it buffers an incomplete
+    /// message. [`Session::publish`] does its own check.
     ///
     /// # Errors
     ///
-    /// [`Refusal::Forbidden`] without the right to write.
+    /// [`Refusal::Forbidden`] if the user has no write permission.
     fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal>;
 
-    /// Routes a message and hands it to its queues. Waits while too much is in flight, or an alarm is on: this is how a
-    /// publisher is slowed down. Messages of one session reach a queue in the order of these calls.
+    /// Routes a message and passes it to its queues. Applies backpressure by waiting while too much is in flight or an
+    /// alarm is on. A session's messages reach a queue in call order.
     ///
-    /// Where the exchange is that of a topic with partitions, the message goes into one of them too: the one that is given,
-    /// else the one of its routing key, and in turns where the key is empty.
+    /// If the exchange belongs to a partitioned topic, the message also goes to one partition: `partition` if given,
+    /// else the one for its routing key, or round-robin if the key is empty.
     ///
     /// With a tag, the outcome comes as [`Event::Confirms`](crate::Event::Confirms) unless it is unroutable.
     fn publish(
@@ -165,57 +168,61 @@ pub trait Session: Send + Sync + 'static {
         tag: Option<Tag>,
     ) -> impl Future<Output = Result<Published, Refusal>> + Send;
 
-    /// Attaches a consumer. Its deliveries come as events, of which at most a window's worth is under way: the front
-    /// end says with [`Session::taken`] what it has passed on, and each delivery is settled by [`Session::settle`]
-    /// (by the front end itself, where the client does not acknowledge).
+    /// Attaches a consumer. Its deliveries arrive as events, with at most one window of them in flight. The front end
+    /// returns credit with [`Session::taken`] for those it has forwarded. Each delivery is settled with
+    /// [`Session::settle`] (by the front end itself if the client does not acknowledge).
     ///
-    /// A consumer of a log gets every message of it from its position on, whatever others get. It must have a prefetch, of
-    /// which settling, in whatever way, gives back its share.
+    /// A log consumer gets every message from its position on, independently of other consumers. It must have a
+    /// prefetch, and any kind of settlement frees the delivery's part of it.
     fn subscribe(&self, subscription: Subscription) -> impl Future<Output = Result<ConsumerId, Refusal>> + Send;
 
-    /// The memory of a consumer's window; none where it has gone, or has no such memory. No other consumer gets it while this
-    /// is kept: the front end does so until it has passed on what came, which may be long after the consumer has gone.
+    /// Returns the memory share of a consumer's window, or `None` if the consumer is gone or has none. No other
+    /// consumer gets that memory while the share is held. The front end holds it until it has forwarded all it
+    /// received, which may be long after the consumer is gone.
     fn window(&self, consumer: ConsumerId) -> Option<Arc<Share>>;
 
-    /// Detaches a consumer as this is called, whether or not the future is waited for. What it holds stays unsettled;
-    /// deliveries under way may still come, and the front end gives them back by [`Settlement::Requeue`].
+    /// Detaches a consumer immediately, even if the future is never awaited. Its unsettled deliveries stay unsettled.
+    /// Deliveries in flight may still arrive, and the front end returns them with [`Settlement::Requeue`].
     ///
-    /// The future is ready once it is decided whether an auto-delete queue went with this consumer. Its time is bounded from
-    /// this call on: who cancels many first, and then waits for one after the other, waits no longer in all than for one.
+    /// The future completes once it is decided whether an auto-delete queue was deleted with this consumer. Its timeout
+    /// starts at this call, so cancelling many consumers and then awaiting each in turn takes at most one timeout in
+    /// total.
     fn cancel(&self, consumer: ConsumerId) -> impl Future<Output = ()> + Send;
 
-    /// This consumer may have so many deliveries unsettled from now on; no limit where there is none.
+    /// Limits the unsettled deliveries of `consumer` to `prefetch` from now on. `None` means no limit.
     fn limit(&self, consumer: ConsumerId, prefetch: Option<NonZeroU16>);
 
-    /// This consumer is handed nothing more until the next [`Session::limit`]; deliveries under way still come. It stays a
-    /// consumer of its queue in all else. One of a log goes on: it takes nothing from others.
+    /// Stops dispatching to `consumer` until the next [`Session::limit`]. Deliveries in flight still arrive, and it
+    /// remains a consumer of its queue in every other respect. A log consumer is not paused, as it takes no messages
+    /// from others.
     fn pause(&self, consumer: ConsumerId);
 
-    /// So many deliveries of this consumer were passed on to the client, or given back: as many more may come.
+    /// Returns credit for `deliveries` messages that were forwarded to the client or requeued. The broker may send as
+    /// many more.
     fn taken(&self, consumer: ConsumerId, deliveries: u32);
 
-    /// Takes one message, or none where none is ready. It stays unsettled. Not of a log.
+    /// Fetches one message, which stays unsettled. Returns `None` if none is ready. Not supported for logs.
     fn get(&self, queue: &QueueName) -> impl Future<Output = Result<Option<Gotten>, Refusal>> + Send;
 
-    /// Settles deliveries. In order for each queue, and not waited for; a delivery that is settled already is passed over.
-    /// So is one that was taken back and has come again since, unless it is accepted.
+    /// Settles deliveries in order per queue, without waiting for the result. Ignores a delivery that is already
+    /// settled. Also ignores one that was revoked and has since been redelivered, unless the settlement accepts it.
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement);
 
-    /// Binds an exchange to another; once more is no error.
+    /// Binds an exchange to another. Idempotent.
     fn bind_exchange(&self, binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send;
 
-    /// Removes a binding between exchanges; no error where it is not there.
+    /// Removes a binding between exchanges. A missing binding is not an error.
     fn unbind_exchange(&self, binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send;
 
     /// Routes the publishes of a transaction, and makes them and its settlements take effect in all queues, or in none.
     ///
-    /// After [`Refusal::Unavailable`], and where the future is dropped, the outcome is unknown: it is still all or nothing.
-    /// After any other refusal nothing has taken effect. Either way the deliveries are the session's from this call on: it
+    /// After [`Refusal::Unavailable`], or if the future is dropped, the outcome is unknown but still atomic. After any
+    /// other refusal nothing has taken effect. Either way the session owns the deliveries from this call on, and
     /// requeues them unless the transaction commits.
     fn commit(&self, transaction: Transaction) -> impl Future<Output = Result<Committed, Refusal>> + Send;
 
-    /// How long a delivery may stay unsettled, by the present rules of its queue; none where there is no limit. The front end
-    /// enforces it. This reads the catalogue, so it is not to be asked for each delivery.
+    /// Returns how long a delivery may stay unsettled under its queue's current rules, or `None` for no limit. The
+    /// front end enforces it. This reads the catalogue, so do not call it for every delivery.
     fn consumer_timeout(&self, delivery: DeliveryId) -> Option<Duration>;
 
     /// Returns an address for direct replies, which begins with `amq.rabbitmq.reply-to.`. What any client of the virtual host
@@ -223,16 +230,16 @@ pub trait Session: Send + Sync + 'static {
     /// has one address at a time.
     fn open_replies(&self, channel: u16) -> impl Future<Output = Result<RoutingKey, Refusal>> + Send;
 
-    /// Gives up a channel's address for direct replies, if it has one.
+    /// Releases a channel's address for direct replies, if it has one.
     fn close_replies(&self, channel: u16);
 
     /// Counts a channel that the client opens, until [`Session::close_channel`] or the session's end.
     ///
     /// # Errors
     ///
-    /// [`Refusal::Forbidden`] where the user has reached its limit of channels.
+    /// [`Refusal::Forbidden`] if the user has reached its channel limit.
     fn open_channel(&self) -> Result<(), Refusal>;
 
-    /// A channel that was counted is closed.
+    /// Reports that a counted channel has closed.
     fn close_channel(&self);
 }

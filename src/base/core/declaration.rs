@@ -19,7 +19,7 @@ pub enum ExchangeKind {
     Headers,
 }
 
-/// The text names no kind of exchange that there is.
+/// The text is not a known exchange type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown exchange type '{0}'")]
 pub struct UnknownExchangeKind(pub String);
@@ -49,7 +49,7 @@ impl fmt::Display for ExchangeKind {
     }
 }
 
-/// An exchange that a client wants to be there.
+/// A client's declaration of an exchange.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExchangeDeclaration {
     /// Its name; not empty.
@@ -58,30 +58,30 @@ pub struct ExchangeDeclaration {
     pub kind: ExchangeKind,
     /// Kept when the cluster restarts.
     pub durable: bool,
-    /// Deleted when its last binding goes.
+    /// Deleted when its last binding is removed.
     pub auto_delete: bool,
     /// Clients may not publish to it.
     pub internal: bool,
-    /// The exchange that gets what no binding of this one matches.
+    /// The exchange that receives messages that match no binding of this one.
     pub alternate: Option<ExchangeName>,
-    /// It keeps a message that has a delay, and routes it when that is over: RabbitMQ's `x-delayed-message`.
+    /// It holds a delayed message and routes it once the delay is over: RabbitMQ's `x-delayed-message`.
     pub delayed: bool,
 }
 
-/// A queue that a client wants to be there.
+/// A client's declaration of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueDeclaration {
-    /// Its name; where it is empty the broker makes one up (`amq.gen-…`).
+    /// Its name. If empty, the broker generates one (`amq.gen-…`).
     pub name: QueueName,
     /// Declared to be kept when the cluster restarts.
     pub durable: bool,
-    /// Of this session only, and gone with it.
+    /// Private to this session, and deleted when the session ends.
     pub exclusive: bool,
-    /// Deleted when its last consumer goes; not before it had one.
+    /// Deleted when its last consumer leaves, but only after it has had one.
     pub auto_delete: bool,
-    /// Copies on distinct nodes; the cluster's default where none is given.
+    /// The number of replicas, each on its own node. `None` uses the cluster's default.
     pub mirrors: Option<u8>,
-    /// It is a log; then it must be durable, and neither exclusive nor deleted by itself.
+    /// Set if the queue is a log. A log must be durable, and neither exclusive nor auto-delete.
     pub log: Option<LogDeclaration>,
     /// Its rules; a log has none.
     pub attributes: QueueAttributes,

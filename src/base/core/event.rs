@@ -1,4 +1,4 @@
-//! What a session tells its client unasked: deliveries, confirms, alarms.
+//! Events that a session pushes to its client: deliveries, confirms, alarms.
 //!
 //! The channel has no bound of its own. It stays short because each source is bounded: deliveries by the window of each
 //! consumer (see [`Subscription`](crate::Subscription)), confirms by what the session may have in flight.
@@ -13,44 +13,45 @@ use crate::{Message, Share};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConsumerId(pub u64);
 
-/// Which message of which queue was handed out.
+/// Identifies a delivered message and its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DeliveryId {
-    /// The shard that it came from: in one that takes the place of a lost one, other messages have the same places.
+    /// The shard that it came from. A shard that replaces a lost one reuses the same positions for other messages.
     pub shard: u32,
-    /// The queue's number in the catalogue; never used again.
+    /// The queue's number in the catalogue. Never reused.
     pub queue: NonZeroU64,
-    /// The message's place in that queue; in a log, its offset.
+    /// The message's position in that queue; in a log, its offset.
     pub message: u64,
-    /// How often it had come back before: a client can have a message twice, where it was taken back in between. 0 in a log.
+    /// How often the message had returned to the queue before. A client can hold a message twice if the first delivery
+    /// was revoked. 0 in a log.
     pub returns: u32,
-    /// Whose reading of a log this is of; none of a queue that is no log.
+    /// The consumer that read it from a log. `None` if the queue is not a log.
     pub reader: Option<ConsumerId>,
 }
 
-/// A message handed to a consumer.
+/// A message delivered to a consumer.
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    /// What to settle it by.
+    /// The ID to settle it with.
     pub id: DeliveryId,
-    /// It was handed out before.
+    /// It was delivered before.
     pub redelivered: bool,
     /// The message.
     pub message: Message,
-    /// The memory that it takes, where that is counted: to be kept until the client has it.
+    /// Its share of the memory budget, if it is counted. Hold it until the client has the message.
     pub memory: Option<Arc<Share>>,
 }
 
-/// What becomes of a delivery.
+/// How a delivery is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Settlement {
     /// Done: the message leaves the queue.
     Accept,
-    /// Back into the queue, at its old place, marked as redelivered.
+    /// Requeued at its original position and marked as redelivered.
     Requeue,
-    /// The same, and it counts against the delivery limit.
+    /// Like `Requeue`, but counts against the delivery limit.
     Fail,
-    /// Not wanted: dead-lettered where the queue says so, else dropped.
+    /// Rejected: dead-lettered if the queue is configured for it, else dropped.
     Discard,
 }
 
@@ -62,16 +63,16 @@ impl Settlement {
     }
 }
 
-/// What became of a publish that asked to be confirmed.
+/// The outcome of a publish that needs a confirm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Confirmation {
     /// On disk at a majority of the mirrors of every queue that it was routed to.
     Stored,
-    /// Not kept by at least one of its queues, and never will be.
+    /// At least one of its queues has not stored it, and never will.
     Rejected,
 }
 
-/// Something that happened, for the session's client.
+/// An event for the session's client.
 #[derive(Debug)]
 pub enum Event {
     /// Messages for one consumer, in order.
@@ -83,7 +84,7 @@ pub enum Event {
         /// The messages.
         deliveries: Vec<Delivery>,
     },
-    /// Publishes of one channel that are decided, each by the sequence of its [`Tag`](crate::Tag).
+    /// Outcomes of publishes on one channel, each identified by the sequence of its [`Tag`](crate::Tag).
     Confirms {
         /// The channel.
         channel: u16,
@@ -103,24 +104,24 @@ pub enum Event {
         channel: u16,
         /// The reply; its routing key is that address.
         message: Box<Message>,
-        /// The memory that it takes, where that is counted: to be kept until the client has it.
+        /// Its share of the memory budget, if it is counted. Hold it until the client has the message.
         memory: Option<Arc<Share>>,
     },
-    /// Publishing waits from now on, for this reason.
+    /// Publishing is now blocked, for the given reason.
     Blocked(String),
-    /// Publishing goes on.
+    /// Publishing resumes.
     Unblocked,
-    /// The node stops or the user lost the right to be here; the client is to be told, and let go.
+    /// The node is stopping or the user has lost access. The front end must notify and disconnect the client.
     Closing(String),
 }
 
-/// Where a session's events are put.
+/// The sending end of a session's event channel.
 pub type EventSender = mpsc::UnboundedSender<Event>;
 
-/// Where the front end takes them from.
+/// The receiving end, which the front end reads.
 pub type EventReceiver = mpsc::UnboundedReceiver<Event>;
 
-/// The two ends of a session's events.
+/// Creates a session's event channel.
 #[must_use]
 pub fn events() -> (EventSender, EventReceiver) {
     mpsc::unbounded_channel()

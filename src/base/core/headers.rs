@@ -9,14 +9,14 @@ use crate::Properties;
 /// Values by name.
 pub type Headers = BTreeMap<String, HeaderValue>;
 
-/// Reads the headers of a message; properties that cannot be read have none. The broker knows no protocol, so whoever starts
-/// it passes this in.
+/// Reads a message's headers; unparsable properties yield none. The broker knows no protocol, so this function is
+/// injected at startup.
 pub type HeaderReader = fn(&Properties) -> Headers;
 
-/// A value that is equal to another where RabbitMQ's headers exchange finds it so. It is stored: new variants come last.
+/// A header value, with the same equality as in RabbitMQ's headers exchange. It is stored, so add new variants last.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum HeaderValue {
-    /// No value. In a binding it asks only that the header is there.
+    /// No value. In a binding, it only requires that the header is present.
     Void,
     /// True or false.
     Boolean(bool),

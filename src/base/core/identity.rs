@@ -7,7 +7,7 @@ use std::{
 
 use crate::NoPlace;
 
-/// What a client shows to be let in.
+/// The credentials that a client logs in with.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// Its user's name.
@@ -25,14 +25,14 @@ impl std::fmt::Debug for Credentials {
 /// An attempt to log in.
 #[derive(Debug, Clone)]
 pub struct Login {
-    /// What the client showed.
+    /// The credentials that the client presented.
     pub credentials: Credentials,
     /// Where it connects from.
     pub address: IpAddr,
 }
 
-/// Whom an address is counted with where somebody is to have no more than a share: itself, or where it is one of IPv6 the 64
-/// bits of its network, as whoever has one address there has them all.
+/// Returns the key for per-address limits: the address itself, or its /64 network for IPv6, because whoever has one
+/// address in that network has them all.
 #[must_use]
 pub fn counted_as(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
@@ -46,16 +46,16 @@ pub fn counted_as(address: IpAddr) -> IpAddr {
 pub struct Identity {
     /// The user's name.
     pub user: Arc<str>,
-    /// Tells the user from others of its name, where it was declared: one that was deleted may be made again.
+    /// For a declared user, distinguishes it from others with the same name: a deleted user may be recreated.
     pub number: Option<u64>,
     /// Where it connects from.
     pub address: IpAddr,
 }
 
-/// Why a client was not let in.
+/// Why a login was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoginRefused {
-    /// No such user, or another password. Which of the two is not said.
+    /// Unknown user or wrong password. The error does not reveal which.
     #[error("user '{user}' - invalid credentials")]
     Credentials {
         /// The name that was given.
@@ -67,10 +67,10 @@ pub enum LoginRefused {
         /// The name that was given.
         user: String,
     },
-    /// There is no place for more clients.
+    /// A connection limit is reached.
     #[error("this broker takes no more connections: {0}; close some, connect to another broker, or try again later")]
     NoPlace(#[from] NoPlace),
-    /// The node cannot tell just now.
+    /// The node cannot check credentials right now.
     #[error("this broker cannot check passwords yet: {reason}; try again, or connect to another broker")]
     Unavailable {
         /// Why.

@@ -1,4 +1,4 @@
-//! What was logged lately, so that nobody fills a log by trying again and again.
+//! Rate-limits log messages, so that nobody can flood the log by retrying.
 
 use std::{
     net::IpAddr,
@@ -10,24 +10,25 @@ use tokio::time::Instant;
 
 use crate::counted_as;
 
-/// Complaints that were told within a minute: about whom, what, and when.
+/// The complaints logged in the last minute: address, text and time.
 #[derive(Debug, Default)]
 pub struct Lately(Mutex<Vec<(Option<IpAddr>, String, Instant)>>);
 
 impl Lately {
-    /// The same complaint is not told again for so long: who dials a link tries ten times a second.
+    /// How long repeats of a complaint are suppressed. A peer that dials a link retries ten times a second.
     pub const TELL_EVERY: Duration = Duration::from_secs(60);
-    /// Different complaints that are remembered. No others are told meanwhile.
+    /// The maximum number of distinct complaints remembered. While the list is full, no others are logged.
     pub const MOST: usize = 64;
-    /// So many of them may be about one address: a stranger chooses some of their words, and would leave no room for others.
+    /// The maximum number of complaints about one address. An unauthenticated client controls part of their text, and
+    /// could otherwise fill the list.
     pub const OF_ONE_ADDRESS: usize = 8;
 
-    /// Whether a complaint is to be told; then it is remembered.
+    /// Returns whether `complaint` should be logged, and remembers it if so.
     pub fn is_news(&self, complaint: &str) -> bool {
         self.note(None, complaint)
     }
 
-    /// The same for one about an address.
+    /// Like `is_news`, for a complaint about `address`.
     pub fn is_news_of(&self, address: IpAddr, complaint: &str) -> bool {
         self.note(Some(counted_as(address)), complaint)
     }

@@ -1,4 +1,4 @@
-//! The words of the domain, and the port that front ends call.
+//! The domain types, and the port that front ends call.
 //!
 //! ```text
 //!   amqp  (kafka, mqtt, stomp …)        front ends: bytes of a protocol <-> these types

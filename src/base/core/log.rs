@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, Properties, RoutingKey};
 
-/// A log that a client wants to be there: how long and how much of it is kept. What is over either bound goes, oldest first
-/// and what was stored together at once.
+/// A client's declaration of a log: its retention limits. Messages beyond either limit are removed oldest first, one
+/// stored batch at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogDeclaration {
-    /// The oldest that a message may be, to the millisecond; no limit where there is none.
+    /// The maximum message age, with millisecond precision. `None` means no limit.
     pub age: Option<Duration>,
-    /// The most bytes of messages; no limit where there is none.
+    /// The maximum total size of the messages, in bytes. `None` means no limit.
     pub bytes: Option<u64>,
 }
 
-/// Where a consumer of a log begins. An offset is a message's place in its log: it counts from 0, and never changes.
+/// Where a log consumer starts. An offset is a message's position in its log: it counts from 0 and never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogPosition {
     /// At the oldest message that is kept.
     First,
-    /// At the messages that were stored last, and together.
+    /// At the last stored batch of messages.
     Last,
-    /// At what comes from now on.
+    /// At the next new message.
     Next,
-    /// At this offset; where no message has it, at the first one behind it, or at the end of the log. One that only
+    /// At this offset. If no message has it, at the first one after it, or at the end of the log. An offset that only
     /// another log has skipped to may be refused.
     Offset(u64),
     /// At the first message that was stored at this time (milliseconds since 1970) or after it.
@@ -35,17 +35,17 @@ pub enum LogPosition {
 /// The key that a message's properties give it in a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogKey {
-    /// They give none.
+    /// The properties contain no key.
     Missing,
-    /// This one.
+    /// A text key.
     Text(ByteString),
-    /// One that no consumer can name.
+    /// A key that no consumer can filter for.
     Other,
 }
 
 type Wants = dyn Fn(&LogKey, &RoutingKey) -> bool + Send + Sync;
 
-/// Which messages of a log a consumer wants; the others are passed over.
+/// Selects the messages of a log that a consumer wants. The others are skipped.
 #[derive(Clone)]
 pub struct LogFilter {
     key_of: fn(&Properties) -> LogKey,
@@ -53,8 +53,8 @@ pub struct LogFilter {
 }
 
 impl LogFilter {
-    /// Those for whose key and routing key `wants` is true. All filters must find the same key in the same properties: what one
-    /// has found is given to the others.
+    /// Selects the messages for whose key and routing key `wants` returns true. All filters must extract the same key
+    /// from the same properties, because a key extracted by one is reused for the others.
     pub fn new(
         key_of: fn(&Properties) -> LogKey,
         wants: impl Fn(&LogKey, &RoutingKey) -> bool + Send + Sync + 'static,
@@ -62,7 +62,7 @@ impl LogFilter {
         Self { key_of, wants: Arc::new(wants) }
     }
 
-    /// Finds the key of a message, which may take a look at all of its properties.
+    /// Extracts a message's key. This may scan all of its properties.
     #[must_use]
     pub fn key_of(&self, properties: &Properties) -> LogKey {
         (self.key_of)(properties)

@@ -1,9 +1,10 @@
-//! One budget of memory for what clients have under way: docs/decisions/0019-one-budget-of-memory.md.
+//! One memory budget for all that clients have in flight: docs/decisions/0019-one-budget-of-memory.md.
 //!
-//! Whoever needs more takes it of the budget, and gives it back. Where there is no more, those who need some wait, and go on
-//! beyond the budget in turns: so work that was begun comes to its end, whatever others hold.
+//! Tasks reserve memory from the budget and release it later. When it is exhausted they wait, and take turns exceeding
+//! it. So work that has started can finish, no matter what others hold.
 //!
-//! Each address has a part of it, which is such a budget, too: who needs more than that waits for others of its address.
+//! Each address has a sub-budget that works the same way: a client that needs more waits for other clients of its
+//! address.
 
 use std::{
     collections::HashMap,
@@ -25,16 +26,16 @@ use tokio::{
 
 use crate::counted_as;
 
-/// How long a publisher may go on beyond the budget while others wait for their turn.
+/// How long a publisher may exceed the budget while others wait for their turn.
 const TURN: Duration = Duration::from_secs(30);
-/// How often in one turn it is given as much time again where the delay may be of its own making.
+/// How often one turn may be renewed if the publisher may have caused the delay itself.
 const REPRIEVES: u32 = 4;
-/// How often a reader gets something beyond the budget.
+/// The interval at which a reader may exceed the budget.
 const PACE: Duration = Duration::from_secs(1);
-/// What readers may have taken beyond as much as the budget is, where half of it is not more: a large message.
+/// Readers may exceed the budget by this many bytes (one large message), or by half the budget if that is more.
 const BEYOND: u64 = 16 << 20;
 
-/// A budget of memory. Its clones are the same budget.
+/// A memory budget. Clones share the same budget.
 #[derive(Debug, Clone)]
 pub struct Memory(Arc<Shared>);
 
@@ -42,13 +43,13 @@ pub struct Memory(Arc<Shared>);
 struct Shared {
     most: u64,
     taken: AtomicU64,
-    /// How many wait; the process as a whole may be one of them.
+    /// The number of waiters. The process as a whole may count as one.
     waiting: watch::Sender<usize>,
     is_process_short: AtomicBool,
     is_short_elsewhere: AtomicBool,
     publishing: Line,
     reading: Line,
-    /// What this is a part of, and whose.
+    /// For a sub-budget, its parent and its address.
     part_of: Option<(Memory, IpAddr)>,
     parts: Mutex<HashMap<IpAddr, Weak<Shared>>>,
 }
@@ -77,22 +78,22 @@ impl Drop for Shared {
     fn drop(&mut self) {
         let Some((whole, address)) = &self.part_of else { return };
         let mut parts = whole.0.parts();
-        // The address may have another one by now.
+        // The address may have a new sub-budget by now.
         if parts.get(address).is_some_and(|part| part.strong_count() == 0) {
             parts.remove(address);
         }
     }
 }
 
-/// Those who wait for memory for one kind of work. Each kind is told by itself that there is some: one that waits for much
-/// would keep it from another that waits for little.
+/// The waiters for one kind of work. Each kind is notified separately when memory is released. Otherwise one that needs
+/// much would block another that needs little.
 #[derive(Debug)]
 struct Line {
-    /// Bytes that this kind has taken.
+    /// Bytes reserved for this kind of work.
     taken: AtomicU64,
-    /// Told when something was given back.
+    /// Notified when memory is released.
     fewer: Notify,
-    /// Who has it goes beyond the budget.
+    /// The holder of the permit may exceed the budget.
     turn: Arc<Semaphore>,
 }
 
@@ -102,31 +103,31 @@ impl Line {
     }
 }
 
-/// What memory is for. Each has turns of its own: readers go on while publishers are held back.
+/// What memory is used for. Each kind has its own turns, so readers continue while publishers are blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// Messages that come in: one publisher at a time goes beyond the budget, until it has given back all that it took.
+    /// Incoming messages. One publisher at a time may exceed the budget, until it has released all that it reserved.
     Publishing,
-    /// Messages that go out: one reader a second goes beyond the budget, as long as all of them together do not take far
-    /// more than that.
+    /// Outgoing messages. One reader per second may exceed the budget, as long as all readers together are not far
+    /// above it.
     Reading,
 }
 
 impl Default for Memory {
-    /// As much as is wanted.
+    /// Creates an unlimited budget.
     fn default() -> Self {
         Self::new(u64::MAX)
     }
 }
 
 impl Memory {
-    /// So many bytes.
+    /// Creates a budget of `most` bytes.
     #[must_use]
     pub fn new(most: u64) -> Self {
         Self(Arc::new(Shared::new(most, None)))
     }
 
-    /// The part of an address, which is half of this. Parts have none.
+    /// Returns the sub-budget of `address`, which is half of this budget. Sub-budgets do not nest.
     #[must_use]
     pub fn part_of(&self, address: IpAddr) -> Self {
         let address = counted_as(address);
@@ -143,43 +144,44 @@ impl Memory {
         self.0.part_of.as_ref().map(|(whole, _)| whole)
     }
 
-    /// Bytes that there are in all.
+    /// Returns the size of the budget in bytes.
     #[must_use]
     pub fn most(&self) -> u64 {
         self.0.most
     }
 
-    /// Bytes that are taken.
+    /// Returns the number of reserved bytes.
     #[must_use]
     pub fn taken(&self) -> u64 {
         self.0.taken.load(Ordering::Relaxed)
     }
 
-    /// The process takes more memory than it should, or does not any more: then it waits for some as its clients do.
+    /// Sets whether the process uses more memory than it should. While it does, it counts as a waiter, like a client.
     pub fn set_process_short(&self, is_short: bool) {
         if self.0.is_process_short.swap(is_short, Ordering::Relaxed) != is_short {
             self.0.waiting.send_modify(|waiting| if is_short { *waiting += 1 } else { *waiting -= 1 });
         }
     }
 
-    /// Whether the process takes more memory than it should.
+    /// Whether the process uses more memory than it should.
     #[must_use]
     pub fn is_process_short(&self) -> bool {
         self.whole().unwrap_or(self).0.is_process_short.load(Ordering::Relaxed)
     }
 
-    /// Another broker takes more memory than it should, or none does any more.
+    /// Sets whether any other broker uses more memory than it should.
     pub fn set_short_elsewhere(&self, is_short: bool) {
         self.0.is_short_elsewhere.store(is_short, Ordering::Relaxed);
     }
 
-    /// Whether another broker takes more memory than it should. What clients of this one do not settle takes some there, too.
+    /// Whether another broker uses more memory than it should. Unsettled deliveries of this broker's clients use memory
+    /// there too.
     #[must_use]
     pub fn is_short_elsewhere(&self) -> bool {
         self.whole().unwrap_or(self).0.is_short_elsewhere.load(Ordering::Relaxed)
     }
 
-    /// Whether somebody waits for memory of this, or of what it is a part of.
+    /// Whether this budget or its parent has waiters.
     #[must_use]
     pub fn is_short(&self) -> bool {
         self.is_waited_for() || self.whole().is_some_and(Self::is_waited_for)
@@ -204,11 +206,11 @@ impl Memory {
     }
 
     async fn until_waited_for(&self) {
-        // The sender lives as long as this.
+        // The sender lives as long as `self`.
         let _ = self.0.waiting.subscribe().wait_for(|waiting| *waiting > 0).await;
     }
 
-    /// A share of it, with nothing in it yet.
+    /// Creates an empty share of this budget.
     #[must_use]
     pub fn share(&self, work: Work) -> Share {
         let of_whole = self.whole().map(|whole| Box::new(whole.share(work)));
@@ -222,7 +224,7 @@ impl Memory {
         }
     }
 
-    /// Whether readers keep so much of what they got that none goes beyond the budget.
+    /// Whether readers hold so much memory that none may exceed the budget further.
     fn is_kept_by_readers(&self) -> bool {
         let most = self.0.most.saturating_add(BEYOND.max(self.0.most / 2));
         self.0.reading.taken.load(Ordering::Relaxed) >= most
@@ -234,19 +236,19 @@ impl Memory {
     }
 }
 
-/// What somebody took of the budget. Given back when it is dropped.
+/// Memory reserved from a budget. Released on drop.
 pub struct Share {
     memory: Memory,
     work: Work,
     taken: u64,
     turn: Option<Turn>,
-    /// As much of what the budget is a part of.
+    /// The matching reservation in the parent budget.
     of_whole: Option<Box<Share>>,
 }
 
 struct Turn {
     until: Instant,
-    /// How many it has left.
+    /// The number of extensions left.
     reprieves: u32,
     _permit: OwnedSemaphorePermit,
 }
@@ -264,13 +266,14 @@ impl fmt::Debug for Share {
 }
 
 impl Share {
-    /// Bytes in it.
+    /// Returns the number of reserved bytes.
     #[must_use]
     pub fn taken(&self) -> u64 {
         self.taken
     }
 
-    /// Takes more where that needs no waiting: because there is some, or because nobody else is beyond the budget.
+    /// Tries to reserve `bytes` more without waiting. Succeeds if they are available, or if nobody else is exceeding
+    /// the budget.
     #[must_use]
     pub fn try_take(&mut self, bytes: u64) -> bool {
         let taken = self.try_take_here(bytes);
@@ -294,13 +297,14 @@ impl Share {
         true
     }
 
-    /// Whose turn it is among all waits for nobody of its address: the one whose turn it is there may be waiting for it.
+    /// A share that has the parent budget's turn must not wait for others of its address: the holder of the address's
+    /// turn may be waiting for it.
     fn has_turn_of_whole(&self) -> bool {
         self.of_whole.as_ref().is_some_and(|whole| whole.turn.is_some())
     }
 
-    /// Goes beyond the budget where it is nobody's turn. A reader does where no other has anything: what it wants may be more
-    /// than there is in all.
+    /// Starts a turn at exceeding the budget, if nobody has one. A reader may exceed it if no other reader holds
+    /// memory, because it may need more than the whole budget.
     fn begin_turn(&mut self) -> bool {
         if self.work == Work::Reading {
             return self.memory.0.reading.taken.load(Ordering::Relaxed) == 0;
@@ -309,12 +313,12 @@ impl Share {
         self.turn.is_some()
     }
 
-    /// Takes more, and waits until there is some, or until it is this one's turn to go on without.
+    /// Reserves `bytes` more. Waits until they are available, or until it is this share's turn to exceed the budget.
     pub async fn take(&mut self, bytes: u64) {
         self.take_here(bytes).await;
         if let Some(whole) = &mut self.of_whole {
             whole.take_here(bytes).await;
-            // Its turn among its own begins once it can go on.
+            // Its turn in the sub-budget only starts once it can proceed.
             self.prolong();
         }
     }
@@ -334,7 +338,7 @@ impl Share {
                     sleep(PACE).await;
                 }
             }
-            // Never closed.
+            // The semaphore is never closed.
             permit.ok().map(Turn::new)
         });
         while !self.try_take_here(bytes) {
@@ -351,7 +355,7 @@ impl Share {
         line.fewer.notify_one();
     }
 
-    /// Gives some of it back.
+    /// Releases up to `bytes`.
     pub fn give_back(&mut self, bytes: u64) {
         self.give_back_here(bytes);
         if let Some(whole) = &mut self.of_whole {
@@ -373,7 +377,7 @@ impl Share {
         }
     }
 
-    /// Parts some of it off.
+    /// Moves up to `bytes` into a new share.
     #[must_use]
     pub fn split_off(&mut self, bytes: u64) -> Self {
         let bytes = bytes.min(self.taken);
@@ -382,7 +386,7 @@ impl Share {
         Self { memory: self.memory.clone(), work: self.work, taken: bytes, turn: None, of_whole }
     }
 
-    /// Takes over what another share of the same budget has, for the same work.
+    /// Takes over the reservation of `other`, which must be for the same budget and kind of work.
     pub fn absorb(&mut self, mut other: Self) {
         self.taken += std::mem::take(&mut other.taken);
         if let (Some(whole), Some(other)) = (&mut self.of_whole, other.of_whole.take()) {
@@ -390,14 +394,14 @@ impl Share {
         }
     }
 
-    /// Until when this is to be given back, where it goes beyond the budget.
+    /// Returns the deadline for releasing this share, if it exceeds the budget.
     #[must_use]
     pub fn until(&self) -> Option<Instant> {
         let of_whole = self.of_whole.as_ref().and_then(|whole| whole.until());
         self.turn.as_ref().map(|turn| turn.until).into_iter().chain(of_whole).min()
     }
 
-    /// Gives it as much time again.
+    /// Restarts the timer of its turn.
     pub fn prolong(&mut self) {
         if let Some(turn) = &mut self.turn {
             turn.until = Instant::now() + TURN;
@@ -407,7 +411,7 @@ impl Share {
         }
     }
 
-    /// Uses up one of the few reprieves that a turn has; gives whether there was one left.
+    /// Uses one of the turn's few extensions. Returns false if none was left.
     #[must_use]
     pub fn reprieve(&mut self) -> bool {
         if let Some(turn) = &mut self.turn {
@@ -420,12 +424,12 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        // What it has of the whole gives itself back.
+        // The share of the parent budget is released by its own drop.
         self.give_back_here(self.taken);
     }
 }
 
-/// Counts somebody who waits, for as long as it does.
+/// A guard that counts one waiter until it is dropped.
 struct Waiting<'a>(&'a Memory);
 
 impl<'a> Waiting<'a> {

@@ -1,14 +1,14 @@
-//! One message type for all protocols: routing facts that the core needs, the rest as it came.
+//! One message type for all protocols: the routing data that the core needs, and the rest as received.
 
 use bytes::Bytes;
 
 use crate::{Annotations, ExchangeName, RoutingKey};
 
-/// How the bytes of [`Properties`] are to be read. Part of what is stored: numbers never change their meaning.
+/// The encoding of the bytes in [`Properties`]. It is stored, so the numbers must never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum PropertyFormat {
-    /// There are none.
+    /// No properties.
     #[default]
     None = 0,
     /// AMQP 0-9-1, section 4.2.6.1: property flags, then the property list; as in a content header.
@@ -27,7 +27,8 @@ impl PropertyFormat {
     }
 }
 
-/// A message's properties in the form in which its protocol wrote them; they are converted where another one reads them.
+/// A message's properties in the encoding of the publisher's protocol. They are converted when another protocol reads
+/// them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Properties {
     /// How to read the bytes.
@@ -43,9 +44,9 @@ pub struct Message {
     pub exchange: ExchangeName,
     /// The key that it was published with.
     pub routing_key: RoutingKey,
-    /// The rest of what its publisher said of it.
+    /// The other metadata that its publisher set.
     pub properties: Properties,
-    /// The content, never looked into.
+    /// The content, opaque to the broker.
     pub body: Bytes,
     /// What routing and queues act upon; most messages have none.
     pub annotations: Option<Box<Annotations>>,

@@ -1,20 +1,20 @@
-//! Names that cannot be wrong: at most 255 bytes of UTF-8, as AMQP 0-9-1 has them (section 4.2.5.3, short strings).
+//! Validated names: at most 255 bytes of UTF-8, as in AMQP 0-9-1 (section 4.2.5.3, short strings).
 
 use std::fmt;
 
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// The most bytes that any name may have.
+/// The maximum length of a name, in bytes.
 pub const MAX_NAME_BYTES: usize = 255;
 
-/// Why a text is not a name.
+/// Why a text is not a valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
     /// It has more than [`MAX_NAME_BYTES`].
     #[error("a name of {bytes} bytes is too long; at most {MAX_NAME_BYTES} bytes are allowed")]
     TooLong {
-        /// How many it has.
+        /// Its length in bytes.
         bytes: usize,
     },
     /// It holds a control character.
@@ -23,7 +23,7 @@ pub enum InvalidName {
         /// The character.
         character: char,
     },
-    /// It is empty where that has no meaning.
+    /// It is empty where a name is required.
     #[error("the name is empty")]
     Empty,
 }
@@ -36,11 +36,11 @@ macro_rules! name {
         pub struct $name(ByteString);
 
         impl $name {
-            /// Takes a text as a name.
+            /// Validates `text` as a name.
             ///
             /// # Errors
             ///
-            /// [`InvalidName`] where it is too long or holds a control character.
+            /// [`InvalidName`] if it is too long or contains a control character.
             pub fn new(text: impl Into<ByteString>) -> Result<Self, InvalidName> {
                 let text = text.into();
                 check(&text)?;
@@ -103,7 +103,7 @@ name!(
     ExchangeName
 );
 name!(
-    /// A queue. As a client declares it the name may be empty: the broker then makes one up.
+    /// A queue's name. It may be empty in a declaration; the broker then generates one.
     QueueName
 );
 name!(

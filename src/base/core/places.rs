@@ -1,11 +1,11 @@
-//! Places: how many may be connected at a time, and who goes where somebody else is to have a chance.
+//! Connection limits. Each connection holds a slot (a "place"), and some can be evicted to make room for new ones.
 //!
-//! A stranger, who has not shown yet who it is, has a place only until another one needs it: of the address that has most of
-//! them, the one that came first goes. So nobody keeps others out by connecting often and saying nothing. Where many come at
-//! once, they are not accepted before those ahead of them had some time: they would all be sent away otherwise.
+//! An unauthenticated connection (a "stranger") keeps its slot only until another one needs it. The oldest stranger of
+//! the address with the most strangers is evicted, so nobody can lock others out with many silent connections. In a
+//! burst, new connections are not accepted until the earlier ones have had some time; otherwise all would be evicted.
 //!
-//! With IPv6 a network counts as one address. Within it, too, a stranger goes of the address that has most: pods share their
-//! network with each other, and with their machine.
+//! An IPv6 network counts as one address. Within it, eviction again picks the address with the most strangers, because
+//! pods share a network with each other and with their host.
 
 use std::{
     cmp::Reverse,
@@ -23,26 +23,26 @@ use tokio::{
 
 use crate::counted_as;
 
-/// How many places there are.
+/// Connection limits.
 #[derive(Debug, Clone, Copy)]
 pub struct MostPlaces {
-    /// In all.
+    /// The limit for all connections.
     pub all: usize,
-    /// Of one address.
+    /// The limit per address.
     pub of_one_address: usize,
-    /// Of strangers, among all.
+    /// The limit for unauthenticated connections, which also count towards `all`.
     pub of_strangers: usize,
-    /// How long a stranger has had its place before others are accepted that may take it.
+    /// The grace period of an unauthenticated connection, before new ones that may evict it are accepted.
     pub patience: Duration,
 }
 
 impl MostPlaces {
-    /// For a port that the kubelet probes. Whoever comes takes the place of another at once: to wait for one would leave the
-    /// probes with the system, behind a flood, and there nobody looks at whose they are.
+    /// Limits for a port that the kubelet probes. A new connection evicts another at once. Waiting for a slot would
+    /// leave the probes behind a flood in the kernel's accept queue, which ignores where they come from.
     pub const PROBED: Self = Self { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::ZERO };
 }
 
-/// Places for connections. Its clones are the same places.
+/// A pool of connection slots. Clones share the same pool.
 #[derive(Debug, Clone)]
 pub struct Places(Arc<Shared>);
 
@@ -50,7 +50,7 @@ pub struct Places(Arc<Shared>);
 struct Shared {
     most: MostPlaces,
     taken: Mutex<Taken>,
-    /// Told when there is a stranger less.
+    /// Notified when the number of unauthenticated connections drops.
     fewer: Notify,
 }
 
@@ -65,65 +65,67 @@ struct Taken {
 #[derive(Debug, Default)]
 struct OfAddress {
     all: usize,
-    /// By number, so that the first came first.
+    /// Keyed by number, so the oldest comes first.
     strangers: BTreeMap<u64, Stranger>,
-    /// How many of them are from each address of its own.
+    /// The number of `strangers` per actual source address.
     counts: HashMap<IpAddr, usize>,
 }
 
 #[derive(Debug)]
 struct Stranger {
-    /// Its own address, not the one that it is counted as.
+    /// The actual source address, before `counted_as`.
     from: IpAddr,
     since: Instant,
-    /// Dropped where it loses its place, which tells it so.
+    /// Dropped on eviction, which notifies the connection.
     stays: oneshot::Sender<()>,
 }
 
-/// All places are taken by those who are no strangers.
+/// Authenticated connections hold all slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoPlace {
-    /// All that there are.
+    /// The total limit is reached.
     #[error("{taken} connections are open, which is all that there is room for")]
     Full {
         /// So many.
         taken: usize,
     },
-    /// All that one address may have.
+    /// The per-address limit is reached.
     #[error("{taken} connections are open from {address}, which is the most for one address")]
     FullOfAddress {
-        /// Which one.
+        /// The address.
         address: IpAddr,
         /// So many.
         taken: usize,
     },
 }
 
-/// Tells [`unless_lost`] when a stranger has lost its place to another one, and is to go.
+/// Notifies [`unless_lost`] that an unauthenticated connection was evicted and must close.
 #[derive(Debug)]
 pub struct Lost(oneshot::Receiver<()>);
 
-/// Serves a connection until that is done; `None` where another one needed its place before.
+/// Runs `served` to completion. Returns `None` if the connection is evicted first.
 pub async fn unless_lost<T>(lost: Lost, served: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
-        // First: who sends without pause uses up the task's turn, after which nothing else is seen to be ready.
+        // Polled first: a client that sends nonstop uses up the task's cooperative budget, after which nothing else
+        // polls as ready.
         _ = lost.0 => None,
         done = served => Some(done),
     }
 }
 
 impl Places {
-    /// So many places.
+    /// Creates a pool with the limits `most`.
     #[must_use]
     pub fn new(most: MostPlaces) -> Self {
         Self(Arc::new(Shared { most, taken: Mutex::default(), fewer: Notify::new() }))
     }
 
-    /// Waits until one more stranger may come. To be called before each is accepted: those that are not wait with the system.
+    /// Waits until another unauthenticated connection may be accepted. Call it before each accept; pending connections
+    /// wait in the kernel's accept queue.
     pub async fn until_welcome(&self) {
         loop {
-            // Before the look, so that nothing is missed after it.
+            // Created before the check, so that no later notification is missed.
             let fewer = self.0.fewer.notified();
             let first = {
                 let taken = self.0.taken();
@@ -133,13 +135,13 @@ impl Places {
                 first.map(|(_, since)| since + self.0.most.patience)
             };
             let Some(at) = first.filter(|at| *at > Instant::now()) else { return };
-            // Either will do.
+            // Check again after either a notification or the timeout.
             let _ = timeout_at(at, fewer).await;
         }
     }
 
-    /// A place for a stranger from this address, which may be taken from another one. Where there `is_room` for no more than
-    /// are there, it is.
+    /// Takes a slot for an unauthenticated connection from `from`, evicting another such connection if necessary. If
+    /// `is_room` is false, the number of connections may not grow, so an eviction is required.
     ///
     /// # Errors
     ///
@@ -174,7 +176,8 @@ impl Shared {
 }
 
 impl OfAddress {
-    /// Of those strangers whose own address has most, the one that came first: its number, and since when it is there.
+    /// Returns the number and start time of the oldest stranger from the actual source address that has the most
+    /// strangers.
     fn first_to_go(&self) -> Option<(u64, Instant)> {
         let most = self.counts.values().max();
         let first = self.strangers.iter().find(|(_, stranger)| self.counts.get(&stranger.from) == most);
@@ -194,7 +197,7 @@ impl OfAddress {
 }
 
 impl Taken {
-    /// The address that has most strangers; of several, the one whose stranger came first.
+    /// Returns the address with the most strangers. In a tie, picks the one with the oldest stranger.
     fn greediest(&self) -> Option<(IpAddr, &OfAddress)> {
         let greediest = self.by_address.iter().max_by_key(|(_, of_address)| {
             (of_address.strangers.len(), Reverse(of_address.strangers.keys().next().copied()))
@@ -230,12 +233,12 @@ impl Taken {
     }
 }
 
-/// The place of one connection. Free again when it is dropped.
+/// One connection's slot. Freed on drop.
 pub struct Place {
     places: Arc<Shared>,
     address: IpAddr,
     number: u64,
-    /// What would have told it that its place is lost, once it cannot be.
+    /// Keeps the eviction sender alive once the connection can no longer be evicted.
     kept: Mutex<Option<oneshot::Sender<()>>>,
 }
 
@@ -246,7 +249,7 @@ impl fmt::Debug for Place {
 }
 
 impl Place {
-    /// Whoever has it is no stranger any more, and keeps it.
+    /// Marks the connection as authenticated, so that it cannot be evicted.
     pub fn keep(&self) {
         let mut taken = self.places.taken();
         let of_address = taken.by_address.get_mut(&self.address);
@@ -271,7 +274,7 @@ impl Drop for Place {
             taken.strangers -= 1;
             self.places.fewer.notify_waiters();
         }
-        // One that lost its place has left already.
+        // An evicted connection was already removed from the counts.
         if is_stranger || self.kept().is_some() {
             taken.leave(self.address);
         }

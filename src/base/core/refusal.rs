@@ -2,7 +2,7 @@
 
 use crate::InvalidName;
 
-/// What kind of thing a refusal speaks of.
+/// The kind of resource that a refusal is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// A virtual host.
@@ -23,25 +23,25 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// Why a request was refused. Each front end says it in its protocol's own words.
+/// Why a request was refused. Each front end translates it to an error of its protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It is not there.
+    /// The resource does not exist.
     #[error("no {kind} '{name}' in vhost '{virtual_host}'")]
     NotFound {
-        /// What was asked for.
+        /// The kind of resource.
         kind: Kind,
         /// Its name.
         name: String,
-        /// Where it was looked for.
+        /// The virtual host that was searched.
         virtual_host: String,
     },
-    /// It is there, but is not what was declared.
+    /// The resource exists, but differs from the declaration.
     #[error(
         "inequivalent arg '{argument}' for {kind} '{name}' in vhost '{virtual_host}': received {received} but current is {current}"
     )]
     Inequivalent {
-        /// What was declared.
+        /// The kind of resource.
         kind: Kind,
         /// Its name.
         name: String,
@@ -49,12 +49,12 @@ pub enum Refusal {
         virtual_host: String,
         /// Which of its attributes differs.
         argument: &'static str,
-        /// What the client wants, as RabbitMQ says it: `'2'`, `none`, or `the value '2' of type 'signedint'`.
+        /// The declared value, in RabbitMQ's wording: `'2'`, `none`, or `the value '2' of type 'signedint'`.
         received: String,
-        /// What is.
+        /// The current value.
         current: String,
     },
-    /// It belongs to another session, exclusively.
+    /// The queue is exclusive to another session.
     #[error("cannot obtain exclusive access to locked queue '{name}' in vhost '{virtual_host}'")]
     Locked {
         /// The queue.
@@ -62,7 +62,7 @@ pub enum Refusal {
         /// Where it is.
         virtual_host: String,
     },
-    /// One consumer has it for itself, or wants it for itself while there are others.
+    /// The queue has an exclusive consumer, or one was requested while it has other consumers.
     #[error("queue '{name}' in vhost '{virtual_host}' in exclusive use")]
     ConsumedExclusively {
         /// The queue.
@@ -70,17 +70,17 @@ pub enum Refusal {
         /// Where it is.
         virtual_host: String,
     },
-    /// To be deleted only if unused, but it is used.
+    /// A delete with `if_unused` found the resource in use.
     #[error("{kind} '{name}' in vhost '{virtual_host}' in use")]
     InUse {
-        /// What was to be deleted.
+        /// The kind of resource.
         kind: Kind,
         /// Its name.
         name: String,
         /// Where it is.
         virtual_host: String,
     },
-    /// To be deleted only if empty, but it is not.
+    /// A delete with `if_empty` found messages in the queue.
     #[error("queue '{name}' in vhost '{virtual_host}' not empty")]
     NotEmpty {
         /// The queue.
@@ -97,33 +97,33 @@ pub enum Refusal {
         name: String,
         /// Where it is.
         virtual_host: String,
-        /// What was asked for.
+        /// The requested partition.
         partition: u32,
-        /// How many there are.
+        /// The topic's number of partitions.
         partitions: u32,
     },
-    /// What it is does not allow this, as it was asked for.
+    /// The resource does not allow the request in this form.
     #[error("{reason}")]
     Precondition {
         /// Why, as a sentence.
         reason: String,
     },
-    /// What it is never allows this.
+    /// This kind of resource never supports the request.
     #[error("{reason}")]
     NotSupported {
         /// Why, as a sentence.
         reason: String,
     },
-    /// Not this user, or not with this name (`amq.` is reserved).
+    /// The user lacks permission, or the name is not allowed (`amq.` is reserved).
     #[error("{reason}")]
     Forbidden {
         /// Why, as a sentence.
         reason: String,
     },
-    /// The name is none.
+    /// The name is invalid.
     #[error(transparent)]
     InvalidName(#[from] InvalidName),
-    /// It cannot be done just now: no leader, no majority, a node that starts or stops.
+    /// Temporarily impossible: there is no leader or no quorum, or a node is starting or stopping.
     #[error("{reason}")]
     Unavailable {
         /// Why, as a sentence.

@@ -1,4 +1,4 @@
-//! Long tables in order, of which only the ends are in memory as they are: where messages lie, and where entries lie.
+//! Long sorted tables that keep only their ends unpacked in memory. They hold the locations of messages and of entries.
 //!
 //! ```text
 //!   page ── page ── page ── page ── page ── last rows
@@ -16,8 +16,8 @@
 //! | `row.rs` | [`Row`], and the varints that rows are packed with |
 //! | `store.rs` | [`PageStore`]: storage for cold pages |
 //!
-//! Invariant: how rows are kept changes nothing of what is read, as long as the store gives back what it took. One that
-//! cannot says so by [`PageStore::is_broken`], and nothing that was read since may be believed.
+//! Invariant: how rows are stored never affects what is read, as long as the store returns what was put into it. A
+//! store that cannot reports this through [`PageStore::is_broken`], and nothing read since then can be trusted.
 
 mod list;
 mod page;

@@ -2,27 +2,27 @@
 
 use std::collections::VecDeque;
 
-/// Room for so many that a short list does not give back.
+/// A short list does not shrink if its capacity is at most this.
 const SPARE: usize = 64;
 
-/// Things by their place. One that comes or goes moves only others of its part: a single queue would move all on one side of it,
-/// which is megabytes in the middle of a long table.
+/// An indexed list, split into parts. An insert or removal shifts only items of the same part. A single deque would
+/// shift all items on one side, which is megabytes in the middle of a long table.
 #[derive(Debug, Clone)]
 pub(crate) enum List<T> {
-    /// No more than one part has.
+    /// At most as many items as fit into one part.
     Short(VecDeque<T>),
-    /// In a box, so that a short list is no larger for it.
+    /// Boxed, so that this variant does not make a short list larger.
     Long(Box<Parts<T>>),
 }
 
-/// Two or more, of which none is empty.
+/// At least two parts, none of them empty.
 #[derive(Debug, Clone)]
 pub(crate) struct Parts<T>(VecDeque<Part<T>>);
 
 #[derive(Debug, Clone)]
 struct Part<T> {
-    /// More than that of the part before by the length of that; it wraps. The first may have any, so that a change at either end of
-    /// the list leaves all others as they are.
+    /// The previous part's `start` plus its length, wrapping. The first part may start at any value, so that a change
+    /// at either end of the list leaves the other parts untouched.
     start: usize,
     items: VecDeque<T>,
 }
@@ -79,7 +79,8 @@ impl<T> List<T> {
         short.into_iter().chain(long.into_iter().flatten().map(|part| &part.items)).flatten()
     }
 
-    /// The place of the first of which this is not true. It must be true of the first ones, and of none behind them.
+    /// Returns the index of the first item for which `is` is false. It must be true for a prefix of the list and false
+    /// for the rest.
     pub(crate) fn partition_point(&self, is: impl Fn(&T) -> bool) -> usize {
         match self {
             Self::Short(items) => items.partition_point(is),
@@ -90,7 +91,8 @@ impl<T> List<T> {
         }
     }
 
-    /// Puts one in this place, which is that of another or the end. No part gets more than `most`, which is two at least.
+    /// Inserts `item` at index `at`, which may be at most the length. No part grows beyond `most`, which must be at
+    /// least 2.
     pub(crate) fn insert(&mut self, at: usize, item: T, most: usize) {
         match self {
             Self::Short(items) if items.len() < most => items.insert(at, item),
@@ -123,12 +125,13 @@ impl<T> Parts<T> {
         self.0.len() - 1
     }
 
-    /// How many are in the parts before this one.
+    /// Returns the number of items in the parts before `part`.
     fn before(&self, part: usize) -> usize {
         self.0[part].start.wrapping_sub(self.0[0].start)
     }
 
-    /// The part that has this place, and the place in it; the last one for what is behind all. The ends need no search.
+    /// Returns the part that holds index `at`, and the index within it. An index past the end maps to the last part.
+    /// The first and last parts need no search.
     fn place(&self, at: usize) -> (usize, usize) {
         let first = &self.0[0];
         let part = if at < first.items.len() {
@@ -145,7 +148,7 @@ impl<T> Parts<T> {
         let (part, within) = self.place(at);
         let Part { start, items } = &mut self.0[part];
         if items.len() >= most {
-            // What comes at the end leaves full parts behind.
+            // Appending starts a new part and leaves the previous one full.
             let stay = if within < items.len() { most / 2 } else { items.len() };
             let behind = Part { start: start.wrapping_add(stay), items: items.split_off(stay) };
             items.shrink_to_fit();
@@ -158,7 +161,7 @@ impl<T> Parts<T> {
 
     fn remove(&mut self, at: usize) -> Option<T> {
         let (part, within) = self.place(at);
-        // Parts are not joined, so none keeps room to spare.
+        // Parts are never merged, so they keep no spare capacity.
         let item = remove_and_shrink(&mut self.0[part].items, within, 0)?;
         self.has_grown(part, -1);
         if self.0[part].items.is_empty() {
@@ -167,7 +170,7 @@ impl<T> Parts<T> {
         Some(item)
     }
 
-    /// A part is longer by so many: sets the starts right, on that side of it where there are fewer.
+    /// Adjusts the starts after the length of `part` changed by `by`. Updates the side with fewer parts.
     fn has_grown(&mut self, part: usize, by: isize) {
         let (side, by) = if part < self.0.len() / 2 { (0..part + 1, -by) } else { (part + 1..self.0.len(), by) };
         for other in self.0.range_mut(side) {
@@ -176,7 +179,7 @@ impl<T> Parts<T> {
     }
 }
 
-/// Gives back room where that is for more than `spare`, and less than a quarter of it is used.
+/// Removes the item at `at`. Shrinks `items` if its capacity exceeds `spare` and less than a quarter is used.
 fn remove_and_shrink<T>(items: &mut VecDeque<T>, at: usize, spare: usize) -> Option<T> {
     let item = items.remove(at);
     if items.capacity() > spare && items.len() < items.capacity() / 4 {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{PageStore, Row, Unpacker, store::Stored};
 
-/// Rows that are not in memory as they are.
+/// Packed rows, in memory or in the store.
 #[derive(Debug, Clone)]
 enum Cold {
     Nothing,
@@ -15,7 +15,7 @@ enum Cold {
 }
 
 impl Cold {
-    /// The rows. A page that its store has lost is empty.
+    /// Unpacks the rows. Returns no rows if the store has lost the page.
     fn unpacked<R: Row>(&self, rows: u32) -> VecDeque<R> {
         match self {
             Self::Nothing => VecDeque::new(),
@@ -25,21 +25,21 @@ impl Cold {
     }
 }
 
-/// Rows that follow each other; there is at least one.
+/// One or more consecutive rows.
 #[derive(Debug, Clone)]
 pub(crate) struct Page<R> {
-    /// The first row when the page was made or packed: no row of the page comes before it, and all rows of the page
-    /// before this one do.
+    /// The first row when the page was created or packed. No row of this page sorts before it, and all rows of the
+    /// previous page do.
     pub(crate) first: R,
-    /// In memory as they are; those of a cold page are not.
+    /// The unpacked rows. `None` for a cold page.
     open: Option<VecDeque<R>>,
     cold: Cold,
-    /// How many the cold ones are.
+    /// The number of rows in `cold`.
     rows: u32,
 }
 
 impl<R: Row> Page<R> {
-    /// A page of these rows; none where there are none.
+    /// Creates a page. Returns `None` if `rows` is empty.
     pub(crate) fn new(rows: VecDeque<R>) -> Option<Self> {
         let first = rows.front()?.clone();
         Some(Self { first, open: Some(rows), cold: Cold::Nothing, rows: 0 })
@@ -49,23 +49,23 @@ impl<R: Row> Page<R> {
         self.open.as_ref().map_or(self.rows as usize, VecDeque::len)
     }
 
-    /// The rows, where they are in memory as they are.
+    /// Returns the rows if the page is open.
     pub(crate) fn open_rows(&self) -> Option<&VecDeque<R>> {
         self.open.as_ref()
     }
 
-    /// The rows of a cold page, beside it.
+    /// Returns an unpacked copy of a cold page's rows.
     pub(crate) fn unpacked(&self) -> VecDeque<R> {
         self.cold.unpacked(self.rows)
     }
 
-    /// Opens the page, and gives its rows.
+    /// Opens the page and returns its rows.
     pub(crate) fn open(&mut self) -> &mut VecDeque<R> {
         let Self { open, cold, rows, .. } = self;
         open.get_or_insert_with(|| std::mem::replace(cold, Cold::Nothing).unpacked(*rows))
     }
 
-    /// Packs an open page, without rows in which nothing is; gives whether anything is left of it.
+    /// Packs an open page, dropping void rows. Returns whether any rows remain.
     pub(crate) fn pack(&mut self, store: Option<&Arc<dyn PageStore>>) -> bool {
         let Some(mut rows) = self.open.take() else { return true };
         rows.retain(|row| !row.is_void());

@@ -1,19 +1,19 @@
-//! Rows, and the integers that they are packed with: seven bits a byte, the low ones first, as in Protocol Buffers.
+//! Rows, and the varints that they are packed with: seven bits per byte, low bits first, as in Protocol Buffers.
 
-/// What a [`Table`](crate::Table) is made of.
+/// A row of a [`Table`](crate::Table).
 pub trait Row: Clone {
-    /// Its place in the table: grows from row to row, and never changes.
+    /// Returns the sort key. Keys increase from row to row and never change.
     fn key(&self) -> u64;
 
-    /// There is nothing in it any more: it may be left out.
+    /// Whether the row no longer holds anything and may be dropped.
     fn is_void(&self) -> bool {
         false
     }
 
-    /// Writes it behind this row; the first of a page, which has none before it, as a whole.
+    /// Encodes the row relative to the previous row, `before`. The first row of a page has none and is encoded in full.
     fn pack(&self, before: Option<&Self>, out: &mut Vec<u8>);
 
-    /// Reads what [`Row::pack`] wrote behind this row; none where that was not written so.
+    /// Decodes the row that [`Row::pack`] wrote after `before`. Returns `None` if the bytes are malformed.
     fn unpack(before: Option<&Self>, from: &mut Unpacker<'_>) -> Option<Self>;
 }
 
@@ -28,7 +28,7 @@ impl<'a> Unpacker<'a> {
         Self(bytes)
     }
 
-    /// What [`put_number`] wrote.
+    /// Reads an integer written by [`put_number`].
     pub fn number(&mut self) -> Option<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -42,7 +42,7 @@ impl<'a> Unpacker<'a> {
         None
     }
 
-    /// What [`put_signed`] wrote.
+    /// Reads an integer written by [`put_signed`].
     pub fn signed(&mut self) -> Option<i64> {
         let number = self.number()?;
         Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
@@ -58,7 +58,7 @@ pub fn put_number(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Writes an integer that may be below 0: one byte for those of less than 64 either way.
+/// Writes a signed integer. A magnitude below 64 takes one byte.
 pub fn put_signed(out: &mut Vec<u8>, value: i64) {
     put_number(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }

@@ -1,20 +1,21 @@
-//! Where pages go that nobody looks at.
+//! Storage for cold pages.
 
 use std::{fmt::Debug, sync::Arc};
 
 use bytes::Bytes;
 
-/// How much of a table stays in memory as it is.
+/// How much of a table stays unpacked in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
-    /// Rows of a page, when it is made; at least one.
+    /// The number of rows in a new page; at least one.
     pub page_rows: usize,
-    /// Pages that may be open at a time: what is settled out of order is mostly within so many.
+    /// The maximum number of open pages. Out-of-order settlements mostly fall within this many pages.
     pub open_pages: usize,
 }
 
 impl Sizes {
-    /// Pages in one part of their list, at most: 1,024 as a rule, and few where pages are small, as in tests.
+    /// Returns the maximum number of pages in one part of the page list: normally 1,024, and fewer if pages are small,
+    /// as in tests.
     pub(crate) fn part_pages(self) -> usize {
         self.page_rows * 8
     }
@@ -26,39 +27,40 @@ impl Default for Sizes {
     }
 }
 
-/// Where a page lies in its store.
+/// The location of a page in its store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Slot {
-    /// Bytes before it.
+    /// The page's offset in bytes.
     pub offset: u64,
-    /// Bytes of the page.
+    /// The page's length in bytes.
     pub length: u32,
-    /// Of the page, by whoever keeps it.
+    /// The page's checksum, computed by the store.
     pub checksum: u32,
 }
 
-/// Keeps pages for as long as the process runs. It blocks for no longer than a write into the page cache, or a read of
-/// some kilobytes, takes.
+/// Stores pages for the lifetime of the process. A call blocks no longer than a write to the page cache or a read of a
+/// few kilobytes.
 pub trait PageStore: Debug + Send + Sync {
-    /// Keeps a page; none where it cannot, which is no fault: the page stays in memory then.
+    /// Stores a page. Returns `None` if it cannot, which is not an error: the page then stays in memory.
     fn put(&self, page: &[u8]) -> Option<Slot>;
 
-    /// The page that was put there. Where it is there no more as it was written, the store is broken from then on.
+    /// Returns the page in `slot`. If the page is missing or corrupt, the store is broken from then on.
     fn get(&self, slot: Slot) -> Option<Bytes>;
 
-    /// This page is not asked for again.
+    /// Frees a page that will not be read again.
     fn free(&self, slot: Slot);
 
-    /// A page is lost: what tables have said since may be wrong, and the state that they hold is to be built anew.
+    /// Whether a page was lost. If so, anything read from tables since may be wrong, and the state that they hold must
+    /// be rebuilt.
     fn is_broken(&self) -> bool;
 
-    /// How much of a table stays in memory as it is.
+    /// Returns how much of a table stays unpacked in memory.
     fn sizes(&self) -> Sizes {
         Sizes::default()
     }
 }
 
-/// A page in a store, given back with the last who has it.
+/// A handle to a stored page. Dropping the last clone frees the page.
 #[derive(Debug, Clone)]
 pub(crate) struct Stored(Arc<Held>);
 

@@ -4,13 +4,13 @@ use std::{cell::Cell, collections::VecDeque, fmt, ops::RangeInclusive, sync::Arc
 
 use crate::{PageStore, Row, Sizes, list::List, page::Page};
 
-/// Rows in which nothing is that may be among the last ones before they are left out.
+/// The number of void rows tolerated in `last` before they are dropped.
 const VOID_ROWS: usize = 16;
 
-/// A place in a table, until that is changed; it may be behind the last row.
+/// A position in a table, valid until the table changes. It may be past the last row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct At {
-    /// The page; behind the pages are the last rows.
+    /// The page index. The index after the last page refers to the rows in `last`.
     page: usize,
     row: usize,
 }
@@ -22,21 +22,21 @@ impl At {
 
 /// Rows in the order of their keys.
 pub struct Table<R> {
-    /// None is empty.
+    /// No page is empty.
     pages: List<Page<R>>,
-    /// Fewer than two pages would have.
+    /// The tail: rows that are not in a page yet. Less than two pages' worth.
     last: VecDeque<R>,
     sizes: Sizes,
-    /// Rows among the last ones in which nothing is.
+    /// The number of void rows in `last`.
     voids: usize,
     /// Keys of the first rows of the pages that are open, in the order in which they were opened.
     opened: Vec<u64>,
-    /// The cold page that was looked at last.
+    /// Caches the most recently read cold page.
     looked: Cell<Option<Box<Unpacked<R>>>>,
     store: Option<Arc<dyn PageStore>>,
 }
 
-/// A cold page's rows, by the key of the first.
+/// A cold page's rows, identified by the key of the first row.
 struct Unpacked<R> {
     key: u64,
     rows: VecDeque<R>,
@@ -49,7 +49,7 @@ impl<R> Default for Table<R> {
 }
 
 impl<R> Table<R> {
-    /// An empty table, whose cold pages go to this store, where there is one.
+    /// Creates an empty table. Its cold pages go to `store`, if given.
     #[must_use]
     pub fn new(store: Option<Arc<dyn PageStore>>) -> Self {
         let sizes = store.as_ref().map_or_else(Sizes::default, |store| store.sizes());
@@ -63,7 +63,7 @@ impl<R> Table<R> {
         self.store.as_ref().is_some_and(|store| store.is_broken())
     }
 
-    /// Pages whose rows are in memory as they are: those that are open, and the cold one that was looked at last.
+    /// Returns the number of unpacked pages in memory: the open ones, plus the cached cold one.
     #[must_use]
     pub fn unpacked_pages(&self) -> usize {
         let looked = self.looked.take();
@@ -72,7 +72,7 @@ impl<R> Table<R> {
         pages
     }
 
-    /// An empty table whose pages go where this one's go.
+    /// Returns an empty table that uses the same store.
     #[must_use]
     pub fn emptied(&self) -> Self {
         Self::new(self.store.clone())
@@ -86,13 +86,14 @@ impl<R: Row> Table<R> {
         self.pages.is_empty() && self.last.is_empty()
     }
 
-    /// Rows, those too in which nothing is any more and that were not left out yet.
+    /// Returns the number of rows, including void rows that are not dropped yet.
     #[must_use]
     pub fn len(&self) -> usize {
         self.pages.iter().map(Page::len).sum::<usize>() + self.last.len()
     }
 
-    /// The first row of which this is not true. It must be true of the first rows, and of none behind them.
+    /// Returns the position of the first row for which `before` is false. It must be true for a prefix of the table and
+    /// false for the rest.
     pub fn find(&self, before: impl Fn(&R) -> bool) -> At {
         let behind = self.pages.partition_point(|page| before(&page.first));
         let in_last = |row| At { page: self.pages.len(), row };
@@ -104,13 +105,13 @@ impl<R: Row> Table<R> {
         if row.0 < row.1 { At { page, row: row.0 } } else { At { page: page + 1, row: 0 } }
     }
 
-    /// The row with this key, or where it would be.
+    /// Returns the position of the row with `key`, or where it would be inserted.
     #[must_use]
     pub fn find_key(&self, key: u64) -> At {
         self.find(|row| row.key() < key)
     }
 
-    /// The row with this key, and its place. It looks at one page at most, also for a key that lies between two.
+    /// Returns the row with `key` and its position. Reads at most one page, even if the key falls between two.
     #[must_use]
     pub fn with_key(&self, key: u64) -> Option<(At, R)> {
         let page = if self.last.front().is_some_and(|row| row.key() <= key) {
@@ -124,24 +125,24 @@ impl<R: Row> Table<R> {
         })
     }
 
-    /// Looks at a row; none behind the last one.
+    /// Calls `look` on the row at `at`. Returns `None` past the last row.
     pub fn look<T>(&self, at: At, look: impl FnOnce(&R) -> T) -> Option<T> {
         self.rows(at.page, |rows| rows.get(at.row).map(look))
     }
 
-    /// The first row, where it is in memory as it is.
+    /// Returns the first row, unless it is in a cold page.
     #[must_use]
     pub fn first_at_hand(&self) -> Option<&R> {
         self.pages.front().map_or(Some(&self.last), Page::open_rows)?.front()
     }
 
-    /// A row.
+    /// Returns a copy of the row at `at`.
     #[must_use]
     pub fn get(&self, at: At) -> Option<R> {
         self.look(at, R::clone)
     }
 
-    /// Rows from a place on.
+    /// Iterates over the rows, starting at `at`.
     #[must_use]
     pub fn iter_from(&self, at: At) -> Iter<'_, R> {
         Iter { table: self, at, page: self.pages.get(at.page), unpacked: None }
@@ -153,18 +154,18 @@ impl<R: Row> Table<R> {
         self.iter_from(At::FIRST)
     }
 
-    /// The last row of which this is true.
+    /// Returns the last row for which `is` is true.
     pub fn last_that(&self, is: impl Fn(&R) -> bool) -> Option<R> {
         let of = |rows: &VecDeque<R>| rows.iter().rev().find(|row| is(row)).cloned();
         of(&self.last).or_else(|| (0..self.pages.len()).rev().find_map(|page| self.rows(page, of)))
     }
 
-    /// The last row, to change anything of it but its key.
+    /// Returns the last row for modification. Its key must not change.
     pub fn last_mut(&mut self) -> Option<&mut R> {
         self.last.back_mut()
     }
 
-    /// Puts a row at the end: its key is greater than all others.
+    /// Appends a row. Its key must be greater than all others.
     pub fn push(&mut self, row: R) {
         self.last.push_back(row);
         if self.last.len() < self.sizes.page_rows * 2 {
@@ -182,7 +183,7 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Puts a row in its place, and gives the one that had its key.
+    /// Inserts a row in key order. Returns the replaced row, if one had the same key.
     pub fn insert(&mut self, row: R) -> Option<R> {
         let key = row.key();
         let at = self.find_key(key);
@@ -194,11 +195,11 @@ impl<R: Row> Table<R> {
                 return None;
             }
         }
-        // An open page keeps the key of its first row when that is removed: no other page may get it.
+        // An open page keeps its first row's key even after that row is removed, so no other page may get that key.
         let in_page = at.row > 0 || self.pages.get(at.page).is_some_and(|page| page.first.key() <= key);
         match at.page.checked_sub(1) {
             _ if in_page => self.insert_in(at.page, at.row, row),
-            // Behind the rows of the page before.
+            // Append to the previous page.
             Some(page) => self.insert_in(page, usize::MAX, row),
             None if self.pages.is_empty() => self.last.push_front(row),
             None => self.insert_first(row),
@@ -207,7 +208,7 @@ impl<R: Row> Table<R> {
         None
     }
 
-    /// Puts the last rows into a page where they are more than so many: only what is in pages is ever packed.
+    /// Moves the tail rows into a page if there are more than `most`, because only pages are ever packed.
     pub fn page_last(&mut self, most: usize) {
         if self.last.len() <= most {
             return;
@@ -223,7 +224,7 @@ impl<R: Row> Table<R> {
         self.settle();
     }
 
-    /// Changes anything of a row but its key.
+    /// Applies `change` to the row at `at`. Its key must not change.
     pub fn update<T>(&mut self, at: At, change: impl FnOnce(&mut R) -> T) -> Option<T> {
         if at.page < self.pages.len() {
             let changed = self.open(at.page).get_mut(at.row).map(change);
@@ -264,10 +265,10 @@ impl<R: Row> Table<R> {
         self.remove(At::FIRST)
     }
 
-    /// Removes the first rows, up to the first one in which something is.
+    /// Removes the leading void rows.
     pub fn leave_out_front(&mut self) {
         while let Some(page) = self.pages.get_mut(0) {
-            // In a cold one, something is in each.
+            // A cold page has no void rows.
             if page.open_rows().is_none() {
                 return;
             }
@@ -287,12 +288,12 @@ impl<R: Row> Table<R> {
         self.shrink();
     }
 
-    /// Keeps only the rows of which this is true.
+    /// Keeps only the rows for which `is` is true.
     pub fn retain(&mut self, is: impl FnMut(&R) -> bool) {
         self.retain_among(0..=u64::MAX, is);
     }
 
-    /// The same for the rows with these keys; all others stay.
+    /// Like `retain`, but keeps all rows outside `keys`.
     pub fn retain_among(&mut self, keys: RangeInclusive<u64>, mut is: impl FnMut(&R) -> bool) {
         let mut stays = |row: &R| !keys.contains(&row.key()) || is(row);
         let end = self.pages.partition_point(|page| page.first.key() <= *keys.end());
@@ -315,13 +316,13 @@ impl<R: Row> Table<R> {
         self.shrink();
     }
 
-    /// Packs all pages. The last rows stay as they are.
+    /// Packs all pages. The tail rows stay unpacked.
     pub fn close(&mut self) {
         self.looked.take();
         self.pack_beyond(0);
     }
 
-    /// Looks at the rows of a page, or behind the pages at the last rows.
+    /// Calls `look` on the rows of `page`, or on the tail rows if `page` is past the last page.
     fn rows<T>(&self, page: usize, look: impl FnOnce(&VecDeque<R>) -> T) -> T {
         let Some(page) = self.pages.get(page) else { return look(&self.last) };
         if let Some(rows) = page.open_rows() {
@@ -333,14 +334,14 @@ impl<R: Row> Table<R> {
         seen
     }
 
-    /// A cold page, unpacked. To be put back into `looked`.
+    /// Returns a cold page unpacked. The caller should put it back into `looked`.
     fn unpacked(&self, page: &Page<R>) -> Box<Unpacked<R>> {
         let key = page.first.key();
         let looked = self.looked.take().filter(|looked| looked.key == key);
         looked.unwrap_or_else(|| Box::new(Unpacked { key, rows: page.unpacked() }))
     }
 
-    /// The rows of a page, which is open from now on until [`Table::settle`] is called and later.
+    /// Opens `page` and returns its rows. It stays open at least until the next [`Table::settle`].
     fn open(&mut self, page: usize) -> &mut VecDeque<R> {
         let Some(page) = self.pages.get_mut(page) else { return &mut self.last };
         if page.open_rows().is_none() {
@@ -360,7 +361,8 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Puts a row before all others into the first page: rows that come in reverse would else have a page each.
+    /// Inserts a row at the front of the first page. Otherwise rows inserted in reverse order would each get their own
+    /// page.
     fn insert_first(&mut self, row: R) {
         self.open(0);
         if let Some(page) = self.pages.get_mut(0) {
@@ -385,12 +387,12 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Packs pages until no more are open than may be.
+    /// Packs pages until the number of open ones is within the limit.
     fn settle(&mut self) {
         self.pack_beyond(self.sizes.open_pages);
     }
 
-    /// Packs pages, those that were opened first, until no more than so many are open.
+    /// Packs pages, earliest opened first, until at most `most` are open.
     fn pack_beyond(&mut self, most: usize) {
         while self.opened.len() > most {
             let key = self.opened.remove(0);
@@ -437,13 +439,13 @@ impl<R> fmt::Debug for Table<R> {
     }
 }
 
-/// The rows of a table from a place on.
+/// An iterator over a table's rows, from a given position.
 pub struct Iter<'a, R> {
     table: &'a Table<R>,
     at: At,
-    /// The page of that place, so that a long list is not searched for each row; none behind the pages.
+    /// The page of `at`, cached to avoid searching a long list for each row. `None` past the last page.
     page: Option<&'a Page<R>>,
-    /// Its rows, where it is cold.
+    /// That page's rows, if it is cold.
     unpacked: Option<Box<Unpacked<R>>>,
 }
 
@@ -472,7 +474,7 @@ impl<R: Row> Iterator for Iter<'_, R> {
 
 impl<R> Drop for Iter<'_, R> {
     fn drop(&mut self) {
-        // Whoever asks next asks mostly for what follows.
+        // Cache the page: the next read is usually for the following rows.
         if let Some(unpacked) = self.unpacked.take() {
             self.table.looked.set(Some(unpacked));
         }

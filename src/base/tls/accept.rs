@@ -1,4 +1,4 @@
-//! Accepting TLS on a socket: bounded in time, and clear about whoever speaks none.
+//! Accepts TLS on a socket, with a timeout and a clear error for clients that do not speak TLS.
 
 use std::{borrow::Borrow, io, time::Duration};
 
@@ -11,21 +11,21 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{Guarded, HANDSHAKE_BYTE};
 
-/// Why a connection did not become one of TLS.
+/// Why a TLS connection was not established.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
-    /// The other side speaks something else.
+    /// The client does not speak TLS.
     #[error("it speaks no TLS, and TLS is spoken here")]
     Plain,
-    /// It took too long.
+    /// The handshake timed out.
     #[error("its TLS handshake was not done within {} s", .0.as_secs_f32())]
     TimedOut(Duration),
-    /// It went away, or could not agree.
+    /// The client disconnected, or the negotiation failed.
     #[error("the TLS handshake failed: {0}")]
     Failed(#[from] io::Error),
 }
 
-/// Does the handshake, within a time.
+/// Performs the handshake, with the timeout `limit`.
 ///
 /// # Errors
 ///
@@ -44,11 +44,11 @@ pub async fn accept<T: AsyncRead + AsyncWrite + Borrow<TcpStream> + Unpin>(
     timeout(limit, handshake).await.unwrap_or(Err(AcceptError::TimedOut(limit)))
 }
 
-/// Whether the other side begins with TLS; waits for its first byte, and takes nothing. Not bounded in time.
+/// Returns whether the client starts with TLS. Waits for its first byte without consuming it. Has no timeout.
 ///
 /// # Errors
 ///
-/// The connection ended before.
+/// The connection ended before the first byte.
 async fn begins_with_tls(socket: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     match socket.peek(&mut first).await? {

@@ -1,4 +1,4 @@
-//! Makes certificates: RFC 5280. Keys are ECDSA, P-256.
+//! Issues certificates (RFC 5280). Keys are ECDSA P-256.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,21 +11,21 @@ use x509_parser::{asn1_rs::Tag, certificate::X509Certificate, prelude::FromDer};
 
 use crate::Certificate;
 
-/// How long before it is made a certificate is good already: clocks differ, at times by the hour of summer time.
+/// How far a certificate's validity is backdated. Clocks differ, sometimes by the hour of daylight saving time.
 pub const BACKDATED: Duration = Duration::from_secs(3_600);
-/// From 1970 to the last second of the year 9999. No later time can be in a certificate (RFC 5280, 4.1.2.5), and the library of
-/// times panics at one.
+/// The time from 1970 to the last second of the year 9999. A certificate cannot hold a later time (RFC 5280, 4.1.2.5),
+/// and the time library panics on one.
 const CALENDAR: Duration = Duration::from_secs(253_402_300_799);
 
 /// A certificate authority, with its key.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    /// What is said in its certificate.
+    /// Its parsed certificate.
     pub certificate: Certificate,
     pem: Issued,
 }
 
-/// A certificate that was made, with its key: PEM.
+/// An issued certificate and its key, as PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Issued {
     /// The certificate.
@@ -49,26 +49,26 @@ pub enum Usage {
     BothEnds,
 }
 
-/// Why a certificate was not made.
+/// Why a certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The authority's own certificate or key cannot be read.
     #[error("the certificate authority cannot be read; delete it, and a new one is made")]
     Authority(#[source] rcgen::Error),
-    /// The authority's certificate is none of an authority.
+    /// The authority's certificate is not a CA certificate.
     #[error("the certificate is none of an authority; delete it, and a new one is made")]
     NoAuthority,
-    /// The key is not that of the authority's certificate: nobody would take what it signs.
+    /// The key does not match the authority's certificate, so nobody would accept its signatures.
     #[error("the key is not that of the certificate authority; empty it, and a new authority is made")]
     OtherKey,
-    /// What was asked for cannot be in a certificate.
+    /// The requested values are not valid in a certificate.
     #[error("the certificate cannot be made")]
     Certificate(#[source] rcgen::Error),
 }
 
 impl Authority {
-    /// Makes an authority with a new key. `name` is for people to read; a number is put behind it, so that no two
-    /// authorities are taken for each other.
+    /// Creates an authority with a new key. `name` is human-readable; a number is appended to keep authorities
+    /// distinct.
     ///
     /// # Errors
     ///
@@ -83,7 +83,7 @@ impl Authority {
         Self::read(&certificate.pem(), &key.serialize_pem())
     }
 
-    /// An authority that was made before. Of several certificates it is the first.
+    /// Loads an existing authority. If the PEM holds several certificates, uses the first.
     ///
     /// # Errors
     ///
@@ -101,7 +101,8 @@ impl Authority {
         Ok(Self { issuer, certificate: certificate.ok_or(AuthorityError::NoAuthority)?, pem })
     }
 
-    /// Whether it is called as [`Self::make`] calls one of this name. That tells it from others, and proves nothing.
+    /// Whether the subject is one that [`Self::make`] generates for `name`. This distinguishes it from other
+    /// authorities, but proves nothing.
     #[must_use]
     pub fn is_named(&self, name: &str) -> bool {
         self.certificate.subject.contains(&format!("CN={} ", shortened(name)))
@@ -113,11 +114,11 @@ impl Authority {
         &self.pem
     }
 
-    /// Makes a certificate for names of hosts and addresses, which does not outlive the authority.
+    /// Issues a certificate for host names and IP addresses. It does not outlive the authority.
     ///
     /// # Errors
     ///
-    /// [`AuthorityError::Certificate`]: one of the names is none.
+    /// [`AuthorityError::Certificate`] if one of the names is invalid.
     pub fn issue(
         &self,
         names: &[String],
@@ -142,13 +143,14 @@ impl Authority {
     }
 }
 
-/// Whether a certificate is for this key. rcgen signs with any.
+/// Whether the certificate matches `key`. rcgen signs with any key, without checking.
 fn is_key_of(key: &KeyPair, der: &CertificateDer<'_>) -> bool {
     let Ok((_, parsed)) = X509Certificate::from_der(der) else { return false };
     parsed.public_key().subject_public_key.data[..] == *key.public_key_raw()
 }
 
-/// Whether an authority's name can be written into what it signs. rcgen reads more names than it writes, and panics at the others.
+/// Whether rcgen can write the authority's name into the certificates it signs. rcgen parses some names that it panics
+/// on when writing.
 fn has_writable_name(der: &CertificateDer<'_>) -> bool {
     let Ok((_, parsed)) = X509Certificate::from_der(der) else { return false };
     parsed.subject().iter_attributes().all(|attribute| {
@@ -159,7 +161,7 @@ fn has_writable_name(der: &CertificateDer<'_>) -> bool {
     })
 }
 
-/// As much of an authority's name as leaves room for its number.
+/// Truncates an authority's name to leave room for its number.
 fn shortened(name: &str) -> String {
     name.chars().take(50).collect()
 }

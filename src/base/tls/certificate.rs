@@ -1,4 +1,4 @@
-//! What is said in a certificate: RFC 5280.
+//! Parses certificates (RFC 5280).
 
 use std::{
     collections::BTreeSet,
@@ -9,27 +9,27 @@ use std::{
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
-/// What is said in a certificate.
+/// The parsed fields of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// Its number, as hexadecimal digits.
+    /// The serial number, in hexadecimal.
     pub serial: String,
-    /// Whom it is of, as text.
+    /// The subject, as text.
     pub subject: String,
     /// Who signed it, as text.
     pub issuer: String,
-    /// The names that it is good for: of hosts, and addresses.
+    /// The host names and IP addresses that it is valid for.
     pub names: BTreeSet<String>,
-    /// It is good from then on.
+    /// The start of its validity.
     pub not_before: SystemTime,
-    /// It is good until then.
+    /// The end of its validity.
     pub not_after: SystemTime,
-    /// It is an authority's.
+    /// Whether it is a CA certificate.
     pub is_authority: bool,
 }
 
 impl Certificate {
-    /// Reads a certificate; none where it is none.
+    /// Parses a certificate. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(der: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
@@ -45,25 +45,25 @@ impl Certificate {
         })
     }
 
-    /// Reads the first certificate of a PEM text; none where there is none.
+    /// Parses the first certificate of a PEM text. Returns `None` if there is none.
     #[must_use]
     pub fn read_pem(pem: &[u8]) -> Option<Self> {
         Self::read(&CertificateDer::from_pem_slice(pem).ok()?)
     }
 
-    /// Whether it was signed by another, by their names. Authorities that are made here have a name of their own each.
+    /// Whether `authority` issued it, judging only by names. Each authority created here has a unique name.
     #[must_use]
     pub fn is_from(&self, authority: &Self) -> bool {
         self.issuer == authority.subject
     }
 
-    /// Whether it is good at a time.
+    /// Whether it is valid at `time`.
     #[must_use]
     pub fn is_good_at(&self, time: SystemTime) -> bool {
         self.not_before <= time && time <= self.not_after
     }
 
-    /// When it should be made anew: two thirds of its life.
+    /// Returns when it should be renewed: after two thirds of its lifetime.
     #[must_use]
     pub fn renewal(&self) -> SystemTime {
         let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
@@ -71,7 +71,7 @@ impl Certificate {
     }
 }
 
-/// All certificates of a PEM text; those that cannot be read are passed over.
+/// Returns all certificates of a PEM text, skipping those that cannot be parsed.
 #[must_use]
 pub fn certificates(pem: &[u8]) -> Vec<(Certificate, CertificateDer<'static>)> {
     let all = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
@@ -101,7 +101,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     four.map(IpAddr::from).or(sixteen.map(IpAddr::from)).ok()
 }
 
-/// Seconds of the epoch, as a time. What lies before the epoch, or beyond what can be told, is its begin.
+/// Converts Unix seconds to a time. Negative and unrepresentable values become the epoch.
 fn time(seconds: i64) -> SystemTime {
     let seconds = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     SystemTime::UNIX_EPOCH.checked_add(seconds).unwrap_or(SystemTime::UNIX_EPOCH)

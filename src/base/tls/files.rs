@@ -1,4 +1,4 @@
-//! A directory with a certificate, read as one state.
+//! Reads a certificate directory as one consistent snapshot.
 
 use std::{
     fs,
@@ -6,30 +6,30 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The file of the certificate, with those between it and its authority, as PEM: the name that Kubernetes gives it in a
-/// Secret of type `kubernetes.io/tls`.
+/// The PEM file with the certificate and its intermediates. Kubernetes uses this name in a Secret of type
+/// `kubernetes.io/tls`.
 pub const CERTIFICATE_FILE: &str = "tls.crt";
 
 /// The file of its private key, as PEM.
 pub const KEY_FILE: &str = "tls.key";
 
-/// The file of the authorities that the other side's certificate must come from, as PEM.
+/// The PEM file with the authorities that are trusted to issue the peer's certificate.
 pub const CA_FILE: &str = "ca.crt";
 
-/// Where Kubernetes keeps what a Secret holds at a time: a link to a directory that is replaced as a whole.
+/// The symlink to a mounted Secret's current contents. Kubernetes replaces the target directory as a whole.
 const STATE: &str = "..data";
 
-/// Bytes that a file may have; a chain of certificates has a few thousand.
+/// The maximum file size in bytes. A certificate chain has a few thousand.
 const MOST_BYTES: u64 = 1 << 20;
 
-/// What is in the files.
+/// The contents of the files.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Files {
-    /// Of [`CERTIFICATE_FILE`].
+    /// The contents of [`CERTIFICATE_FILE`].
     pub certificate: Vec<u8>,
-    /// Of [`KEY_FILE`].
+    /// The contents of [`KEY_FILE`].
     pub key: Vec<u8>,
-    /// Of [`CA_FILE`], where it is there.
+    /// The contents of [`CA_FILE`], if it exists.
     pub authorities: Option<Vec<u8>>,
 }
 
@@ -42,16 +42,16 @@ impl std::fmt::Debug for Files {
 /// A file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It is not there, or may not be read.
+    /// The file is missing or not readable.
     #[error("cannot read {path}; put a certificate there as {CERTIFICATE_FILE}, and its key beside it as {KEY_FILE}")]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is too long to be what it should be.
+    /// The file is implausibly large.
     #[error("{path} has more than {MOST_BYTES} bytes, and is no certificate")]
     TooLong {
         /// The file.
@@ -64,9 +64,9 @@ impl Files {
     ///
     /// # Errors
     ///
-    /// [`FileError`], where certificate or key are not there, or one of the files cannot be read.
+    /// [`FileError`] if the certificate or key is missing, or a file cannot be read.
     pub fn read(directory: &Path) -> Result<Self, FileError> {
-        // All of them from one state: the link may be replaced between two reads.
+        // Resolve the symlink once, so that all files are of one version: it may be swapped between two reads.
         let directory = fs::canonicalize(directory.join(STATE)).unwrap_or_else(|_| directory.to_owned());
         let needed = |name: &str| {
             let path = directory.join(name);
@@ -80,7 +80,7 @@ impl Files {
     }
 }
 
-/// What is in a file; none where it is not there.
+/// Returns the contents of a file, or `None` if it does not exist.
 fn bounded(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     let failed = |source| FileError::Read { path: path.to_owned(), source };
     let file = match fs::File::open(path) {

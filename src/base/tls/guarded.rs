@@ -1,13 +1,14 @@
-//! Ends a connection that sends TLS records without anything in them.
+//! Closes a connection that sends TLS records without application data.
 //!
-//! rustls limits updates of keys in a row, and empty records in a row, but each of them lets the other begin again. An update
-//! costs key derivations, no reader above TLS learns of it, and a read goes on through thousands of them.
+//! rustls limits consecutive key updates and consecutive empty records, but each kind resets the other's counter. A key
+//! update costs key derivations and is invisible above TLS, and a single read can process thousands of them.
 //!
-//! So records are counted beneath TLS, and taken off again above it where they had plaintext. Records, not bytes: one may have a
-//! single byte, or much padding, or a long chain of certificates; and a byte that paid for its record would pay for an update too.
+//! So records are counted below TLS, and subtracted again above it if they carried plaintext. The unit is records, not
+//! bytes: a record may hold a single byte, much padding or a long certificate chain, and if one byte paid for its
+//! record, it would pay for a key update too.
 //!
-//! Bytes are counted too, from one plaintext to the next: rustls gathers 64 KiB of a handshake message at any time, and keeps
-//! them for as long as the rest does not come. After the handshake an honest one has five bytes.
+//! The bytes between one plaintext and the next are counted too. At any time, rustls buffers up to 64 KiB of a
+//! handshake message and keeps them until the rest arrives. After the handshake, a legitimate one has five bytes.
 
 use std::{
     io::{self, IoSlice},
@@ -22,26 +23,28 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-/// The most records without plaintext. A handshake has some five.
+/// The maximum number of records without plaintext. A handshake has about five.
 const MOST_BARREN: usize = 256;
-/// After so long there may be as many again: a connection that says little may update its keys by the clock.
+/// The time after which the count may be reset. A quiet connection may update its keys on a timer.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
-/// So many bytes of plaintext make up for one of them.
+/// The number of plaintext bytes that make up for one record without plaintext.
 const RECORD_WORTH: usize = 1024;
-/// The most bytes from one plaintext to the next: the largest record, and the 32 updates of keys that rustls allows in a row.
+/// The maximum number of bytes between two plaintexts: the largest record, plus the 32 consecutive key updates that
+/// rustls allows.
 const MOST_BETWEEN: usize = 20 << 10;
-/// No more is read beyond the end of a record: what comes together with plaintext is not counted. rustls begins with as much.
+/// The maximum read-ahead past the end of a record, because bytes read together with plaintext are not counted. rustls
+/// starts with the same size.
 const AHEAD: usize = 4096;
 
-/// An accepted connection of TLS. Reading fails where the other side sends many records or bytes without plaintext.
+/// An accepted TLS connection. Reads fail if the client sends too many records or bytes without plaintext.
 pub struct Guarded<T> {
     tls: TlsStream<Counted<T>>,
-    /// What went wrong behind the plaintext that was read last.
+    /// An error that followed the last plaintext read. The next read returns it.
     failed: Option<io::Error>,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
-    /// Does the handshake, whose records count too. Not bounded in time.
+    /// Performs the handshake, whose records count too. Has no timeout.
     pub(crate) async fn accept(acceptor: &TlsAcceptor, socket: T) -> io::Result<Self> {
         let counted = Counted {
             socket,
@@ -54,12 +57,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
         Ok(Self { tls: acceptor.accept(counted).await?, failed: None })
     }
 
-    /// The socket beneath.
+    /// Returns the underlying socket.
     pub fn socket(&self) -> &T {
         &self.tls.get_ref().0.socket
     }
 
-    /// Reads of one record, as rustls gives the plaintext of each by itself. Returns how many bytes; none at the end.
+    /// Reads from one record; rustls returns each record's plaintext separately. Returns the byte count, or 0 at the
+    /// end of the stream.
     fn poll_record(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
         let text = ready!(Pin::new(&mut self.tls).poll_fill_buf(cx))?;
         let count = text.len().min(buf.remaining());
@@ -83,7 +87,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Guarded<T> {
             return Poll::Ready(Err(error));
         }
         let mut count = ready!(this.poll_record(cx, buf))?;
-        // All that is there: a record at a time would be slow.
+        // Read all that is available: one record per call would be slow.
         while count > 0 && buf.remaining() > 0 {
             let Poll::Ready(read) = this.poll_record(cx, buf) else { break };
             count = read.unwrap_or_else(|error| {
@@ -125,20 +129,22 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Guarded<T> {
 struct Counted<T> {
     socket: T,
     records: Records,
-    /// [`RECORD_WORTH`] for each record that was not made up for.
+    /// [`RECORD_WORTH`] for each record that plaintext has not made up for.
     owed: usize,
-    /// When that was forgotten last.
+    /// When `owed` was last reset.
     since: Instant,
-    /// Bytes that were read since plaintext was taken last.
+    /// Bytes read since plaintext was last consumed.
     between: usize,
-    /// Whether any was. Until then the handshake may go on, which whoever accepts bounds in time.
+    /// Whether any plaintext was consumed. Until then the handshake may still be running, for which the caller sets a
+    /// timeout.
     has_spoken: bool,
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for Counted<T> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        // Before a read, not after it: rustls reads on only when all plaintext was taken, and so has been taken off.
+        // Check before the read, not after: rustls reads more only once all plaintext was consumed, and thus
+        // subtracted.
         if this.owed > MOST_BARREN * RECORD_WORTH {
             if this.since.elapsed() < FORGOTTEN_AFTER {
                 let why = "it sends hundreds of TLS records without data, such as updates of its keys";
@@ -152,7 +158,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Counted<T> {
             let why = "it sends more than 20 KiB of TLS without data, such as a long handshake message";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
         }
-        // Nothing is read together with the end of a long handshake, so that rustls lets go of the room that it made for it.
+        // Do not read past the end of a long handshake, so that rustls frees the buffer that it grew for it.
         let most = this.records.missing() + if is_long { 0 } else { AHEAD };
         let most = most.min(buf.remaining());
         let mut part = ReadBuf::new(buf.initialize_unfilled_to(most));
@@ -191,23 +197,23 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Counted<T> {
     }
 }
 
-/// Where records begin. Each has a header that is not encrypted, and ends with its length (RFC 8446, section 5.1).
+/// Tracks record boundaries. Each record has an unencrypted header that ends with the length (RFC 8446, section 5.1).
 #[derive(Default)]
 struct Records {
     header: [u8; 5],
-    /// Bytes of it that have come.
+    /// Header bytes received so far.
     seen: usize,
-    /// Bytes until the next one.
+    /// Bytes until the next header.
     left: usize,
 }
 
 impl Records {
-    /// Bytes until the end of the record that has begun, or else of the next header. Never none.
+    /// Returns the bytes until the end of the current record, or else of the next header. Never 0.
     fn missing(&self) -> usize {
         if self.left > 0 { self.left } else { self.header.len() - self.seen }
     }
 
-    /// How many headers end in these bytes, which come next.
+    /// Consumes the next `bytes` of the stream, and returns how many headers end in them.
     fn count(&mut self, mut bytes: &[u8]) -> usize {
         let mut count = 0;
         loop {

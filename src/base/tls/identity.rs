@@ -17,18 +17,18 @@ use crate::{
     provider::provider,
 };
 
-/// A certificate, its key and the authorities: what one end of a connection shows, and what it wants to see. They fit
-/// each other.
+/// A certificate, its key and the trusted authorities: what one end of a connection presents, and what it requires of
+/// the other. They are consistent with each other.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    /// What is said in the certificate.
+    /// The parsed certificate.
     pub certificate: Certificate,
     pub(crate) key: Arc<CertifiedKey>,
-    /// Empty where there is no file of authorities.
+    /// Empty if there is no CA file.
     pub(crate) authorities: RootCertStore,
 }
 
-/// Files that do not make an identity.
+/// Why the files are not a valid identity.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
     /// There is no certificate.
@@ -45,23 +45,23 @@ pub enum IdentityError {
     /// There is no key.
     #[error("{KEY_FILE} holds no private key that can be used; it should be PEM, unencrypted, PKCS#8, PKCS#1 or SEC1")]
     NoKey,
-    /// The key is another certificate's.
+    /// The key does not match the certificate.
     #[error("{KEY_FILE} is not the key of the certificate in {CERTIFICATE_FILE}; put both from the same certificate")]
     OtherKey,
-    /// The certificate is not good any more.
+    /// The certificate has expired.
     #[error("the certificate in {CERTIFICATE_FILE} ({subject}) has expired; put a new one there")]
     Expired {
-        /// Whom it is of.
+        /// The certificate's subject.
         subject: String,
     },
-    /// The file of authorities has none.
+    /// The CA file contains no authority.
     #[error("{CA_FILE} holds no certificate of an authority; it should be PEM")]
     NoAuthority,
 }
 
 impl Identity {
-    /// Checks files: that all can be read, that the key is the certificate's, that the certificate has not expired by
-    /// `now`. One that is not good yet is taken: clocks differ.
+    /// Checks that all files parse, that the key matches the certificate, and that the certificate has not expired at
+    /// `now`. A certificate that is not valid yet is accepted, because clocks differ.
     ///
     /// # Errors
     ///
@@ -78,7 +78,7 @@ impl Identity {
         let key = CertifiedKey::new(chain, key);
         match key.keys_match() {
             Ok(()) => {}
-            // What cannot be compared shows when it is used.
+            // If the keys cannot be compared, a mismatch shows up when they are used.
             Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {}
             Err(_) => return Err(IdentityError::OtherKey),
         }
@@ -87,7 +87,7 @@ impl Identity {
         }
         let authorities = match &files.authorities {
             Some(pem) if !pem.is_empty() => authorities(pem)?,
-            // A Secret may have the key with nothing in it, where clients know the authority anyway.
+            // A Secret's entry may be empty if clients already trust the authority.
             _ => RootCertStore::empty(),
         };
         Ok(Self { certificate, key: Arc::new(key), authorities })

@@ -1,4 +1,4 @@
-//! TLS: certificates from files that change while a process runs, and certificates that are made here.
+//! TLS: reloads certificates from files while the process runs, and issues certificates.
 //!
 //! ```text
 //!   tls.crt, tls.key, ca.crt --read--> Files --check--> Identity --+--> ClientSide   (listeners for clients)
@@ -22,8 +22,8 @@
 //! | `peer.rs` | mutual TLS within a cluster: both ends present a certificate of this cluster |
 //! | `authority.rs` | [`Authority`]: a CA that issues certificates |
 //!
-//! Invariants: what is served was checked as a whole, so a key never meets another certificate; a state of the files that
-//! is wrong is told, and changes nothing; private keys are in no message and no `Debug`.
+//! Invariants: the files are validated together before use, so a key is never paired with the wrong certificate;
+//! invalid files are logged and change nothing; private keys never appear in messages or `Debug` output.
 
 mod accept;
 mod authority;

@@ -1,4 +1,5 @@
-//! Both ends of a connection within a cluster show a certificate of this cluster: of its authority, and for its name.
+//! Mutual TLS within a cluster: both ends present a certificate issued by the cluster's authority for the cluster's
+//! name.
 
 use std::sync::Arc;
 
@@ -12,8 +13,8 @@ use rustls::{
     },
 };
 
-/// Lets in who shows a certificate of the cluster. That it comes from the right authority another verifier checks; this
-/// one also checks the name, as whoever dials does of its own accord.
+/// Accepts clients that present a certificate of the cluster. The inner verifier checks the authority. This one also
+/// checks the name, which the dialling side does by default.
 #[derive(Debug)]
 pub(crate) struct OfCluster {
     by_authority: Arc<dyn ClientCertVerifier>,

@@ -1,4 +1,4 @@
-//! What was made of a directory, made again when it changes.
+//! A TLS config that is loaded from a directory, and reloaded when the files change.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,21 +10,21 @@ use arc_swap::ArcSwapOption;
 
 use crate::{Certificate, FileError, Files, Identity, IdentityError};
 
-/// How often files are looked at. A mounted Secret changes by the swap of a link, of which a watch on a file is not told.
+/// How often the files are polled. A mounted Secret changes by a symlink swap, which a file watch does not see.
 pub const POLL: Duration = Duration::from_secs(1);
 
 /// Why a directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// A file is not there.
+    /// A file is missing or cannot be read.
     #[error(transparent)]
     File(#[from] FileError),
-    /// The files do not fit.
+    /// The files are not a valid identity.
     #[error("{directory}: {source}", directory = directory.display())]
     Identity {
         /// The directory.
         directory: PathBuf,
-        /// What is wrong; it names the file, and is part of the sentence.
+        /// The cause. It names the file, and is included in this error's message.
         source: IdentityError,
     },
     /// TLS cannot be set up from them.
@@ -37,24 +37,24 @@ pub enum LoadError {
     },
 }
 
-/// What is made of an identity: the settings of one side of connections.
+/// The TLS config for one side of connections, built from an identity.
 pub trait Side: Send + Sync + Sized + 'static {
-    /// What else it is made from.
+    /// The input needed besides the identity.
     type Name: Send + Sync + 'static;
 
-    /// Makes it.
+    /// Builds the config.
     ///
     /// # Errors
     ///
-    /// A sentence: what is missing.
+    /// A sentence that says what is missing.
     fn make(identity: &Identity, name: &Self::Name) -> Result<Self, String>;
 
-    /// The certificate that is shown.
+    /// Returns the certificate that this side presents.
     fn certificate(&self) -> &Certificate;
 }
 
-/// What was made of a directory, made again when it changes. Connections that are open stay as they are; new ones get
-/// what is there then.
+/// A TLS config that is loaded from a directory, and reloaded when the files change. Open connections are unaffected;
+/// new ones use the latest config.
 pub struct Reloaded<T: Side> {
     directory: PathBuf,
     name: T::Name,
@@ -64,14 +64,14 @@ pub struct Reloaded<T: Side> {
 
 #[derive(Default)]
 struct Seen {
-    /// What `current` was made of.
+    /// The files that `current` was built from.
     used: Option<Files>,
-    /// What is wrong now, and whether that was told.
+    /// The current error, and whether it was logged.
     wrong: Option<(String, bool)>,
 }
 
 impl<T: Side> Reloaded<T> {
-    /// Loads a directory. Where it cannot be used yet there is nothing in it until it can; the reason is logged.
+    /// Loads a directory. If it is not usable yet, logs the reason and holds no config until it is.
     pub fn open(directory: &Path, name: T::Name) -> Arc<Self> {
         let (current, seen) = (ArcSwapOption::empty(), Mutex::default());
         let this = Arc::new(Self { directory: directory.to_owned(), name, current, seen });
@@ -93,25 +93,25 @@ impl<T: Side> Reloaded<T> {
         Ok(Arc::new(this))
     }
 
-    /// What is to be used for a new connection; none where the files were never right.
+    /// Returns the config for a new connection, or `None` if the files have never been valid.
     #[must_use]
     pub fn current(&self) -> Option<Arc<T>> {
         self.current.load_full()
     }
 
-    /// Where it comes from.
+    /// Returns the directory that it is loaded from.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// What is wrong with the files, where something is.
+    /// Returns what is wrong with the files, if anything.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).wrong.as_ref().map(|(reason, _)| reason.clone())
     }
 
-    /// Looks at the files every second, until it is dropped.
+    /// Polls the files every second, until the future is dropped.
     pub async fn keep_up(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(POLL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -119,15 +119,15 @@ impl<T: Side> Reloaded<T> {
         loop {
             ticks.tick().await;
             let this = self.clone();
-            // Files of a volume may be slow.
+            // Reading from a volume may be slow.
             if tokio::task::spawn_blocking(move || this.look(false)).await.is_err() {
                 tracing::warn!(directory = %self.directory.display(), "the certificate was not looked at");
             }
         }
     }
 
-    /// Looks at the files now, and takes them where they changed and are right. What is wrong is told when it is seen a
-    /// second time: files that are replaced one by one do not fit for a moment.
+    /// Reads the files, and uses them if they changed and are valid. Unless `tell_at_once` is set, an error is logged
+    /// only when seen a second time, because files that are replaced one by one are briefly inconsistent.
     fn look(&self, tell_at_once: bool) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let directory = self.directory.display();
@@ -174,7 +174,7 @@ impl<T: Side> Reloaded<T> {
     }
 }
 
-/// An error, with what it came from.
+/// Formats an error with its cause.
 fn reason(error: &LoadError) -> String {
     match error {
         LoadError::File(FileError::Read { path, source }) => format!("{}: {source}", path.display()),
@@ -182,7 +182,7 @@ fn reason(error: &LoadError) -> String {
     }
 }
 
-/// How long something is good yet, for people.
+/// Formats the remaining validity for humans.
 fn until(time: SystemTime) -> String {
     match time.duration_since(SystemTime::now()) {
         Ok(left) if left.as_secs() >= 172_800 => format!("in {} days", left.as_secs() / 86_400),

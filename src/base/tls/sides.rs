@@ -1,4 +1,4 @@
-//! Settings of TLS connections. TLS 1.2 and 1.3, with the ciphers that rustls takes for safe.
+//! TLS configs: TLS 1.2 and 1.3, with the ciphers that rustls considers safe.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::{
     provider::provider,
 };
 
-/// The broker's side of connections of clients, who show no certificate.
+/// The broker's TLS config for client connections. Clients present no certificate.
 pub struct ClientSide {
     certificate: Certificate,
-    /// Accepts.
+    /// Accepts client connections.
     pub acceptor: TlsAcceptor,
 }
 
@@ -36,19 +36,19 @@ impl Side for ClientSide {
     }
 }
 
-/// A broker's sides of connections within its cluster: links that it accepts and dials, and the admin API.
+/// A broker's TLS configs within its cluster: for incoming and outgoing peer links, and for the admin API.
 pub struct ClusterSide {
     certificate: Certificate,
-    /// Accepts links: whoever dials must show a certificate of this cluster.
+    /// Accepts links. The peer must present a certificate of this cluster.
     pub links: TlsAcceptor,
-    /// Dials links: shows a certificate, and wants to see one of this cluster.
+    /// Dials links. Presents a certificate, and requires one of this cluster.
     pub dialler: TlsConnector,
-    /// Accepts calls of the admin API, whose callers show a token, and no certificate.
+    /// Accepts admin API connections. Callers present a token, not a certificate.
     pub admin: TlsAcceptor,
 }
 
 impl Side for ClusterSide {
-    /// What the certificates of the cluster's brokers are for.
+    /// The name that the brokers' certificates are issued for.
     type Name = ServerName<'static>;
 
     fn make(identity: &Identity, name: &Self::Name) -> Result<Self, String> {
@@ -70,7 +70,8 @@ impl Side for ClusterSide {
             .map_err(|error| text(&error))?
             .with_root_certificates(roots)
             .with_client_cert_resolver(resolver(&identity.key));
-        // No certificate is looked at where a session is resumed, and each gives the next: one that has expired would do for good.
+        // A resumed session skips the certificate check and enables the next resumption, so an expired certificate
+        // would work forever.
         links.session_storage = Arc::new(NoServerSessionStorage {});
         dialler.resumption = Resumption::disabled();
         Ok(Self {
@@ -86,12 +87,12 @@ impl Side for ClusterSide {
     }
 }
 
-/// Whom a client of the admin API trusts: brokers of one cluster.
+/// The TLS config of an admin API client, which trusts the brokers of one cluster.
 #[derive(Clone)]
 pub struct Trust {
     /// The settings of its connections.
     pub client: ClientConfig,
-    /// What the brokers' certificates are for, whatever the address that they are called at.
+    /// The name that the brokers' certificates are issued for, regardless of the address dialled.
     pub name: ServerName<'static>,
     authorities: Vec<u8>,
 }
@@ -110,13 +111,13 @@ impl std::fmt::Debug for Trust {
     }
 }
 
-/// Nobody can be trusted by that.
+/// Why a `Trust` cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
     /// There are no authorities.
     #[error(transparent)]
     Authorities(#[from] IdentityError),
-    /// The name is none.
+    /// The name is not a valid host name.
     #[error("'{0}' is no name of a host")]
     Name(String),
     /// TLS cannot be set up.
@@ -125,7 +126,7 @@ pub enum TrustError {
 }
 
 impl Trust {
-    /// Trusts who shows a certificate for `name`, of one of these authorities (PEM).
+    /// Trusts servers that present a certificate for `name`, issued by an authority in `authorities_pem`.
     ///
     /// # Errors
     ///
@@ -140,7 +141,7 @@ impl Trust {
         Ok(Self { client, name, authorities: authorities_pem.to_vec() })
     }
 
-    /// Opens connections.
+    /// Returns a connector that uses this config.
     #[must_use]
     pub fn connector(&self) -> TlsConnector {
         TlsConnector::from(Arc::new(self.client.clone()))

@@ -1,13 +1,13 @@
-//! Binary fields in and out: what FerryMQ's own formats (log entries, link frames, snapshots) are written with.
+//! Encodes and decodes the binary fields of FerryMQ's own formats (log entries, link frames, snapshots).
 //!
-//! Integers are little-endian and of fixed width, byte strings are a 32-bit length and the bytes. [`Reader`] shares the
-//! buffer that it reads from: a byte string is a slice of it, never a copy. No length is believed: each is checked
-//! against the bytes that are left before anything is taken or made room for.
+//! Integers are little-endian and fixed-width. A byte string is a 32-bit length followed by the bytes. [`Reader`]
+//! shares its buffer: a byte string is a slice of it, never a copy. Lengths are untrusted: each is checked against the
+//! remaining bytes before anything is read or allocated.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 
-/// What was read is not what it should be.
+/// The input is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// It ends in the middle of a field.
@@ -15,9 +15,9 @@ pub enum Malformed {
     Short {
         /// The field.
         field: &'static str,
-        /// How many bytes it wants.
+        /// The number of bytes needed.
         wanted: usize,
-        /// How many there are.
+        /// The number of bytes left.
         left: usize,
     },
     /// A text is not UTF-8.
@@ -26,7 +26,7 @@ pub enum Malformed {
         /// The field.
         field: &'static str,
     },
-    /// A number has no meaning there.
+    /// A number is not a valid value for its field.
     #[error("{field} is {value}, which means nothing here")]
     Unknown {
         /// The field.
@@ -48,7 +48,7 @@ macro_rules! integer {
         ///
         /// # Errors
         ///
-        /// [`Malformed::Short`] where too few bytes are left.
+        /// [`Malformed::Short`] if too few bytes are left.
         pub fn $name(&mut self, field: &'static str) -> Result<$type, Malformed> {
             self.need(field, size_of::<$type>())?;
             Ok(self.buffer.$get())
@@ -72,7 +72,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`Malformed::Short`] where it is longer than what is left.
+    /// [`Malformed::Short`] if it is longer than the remaining input.
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, Malformed> {
         let length = self.u32(field)? as usize;
         self.need(field, length)?;
@@ -83,7 +83,7 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// [`Malformed`] where it is longer than what is left, or no UTF-8.
+    /// [`Malformed`] if it is longer than the remaining input, or not UTF-8.
     pub fn text(&mut self, field: &'static str) -> Result<ByteString, Malformed> {
         ByteString::try_from(self.bytes(field)?).map_err(|_| Malformed::NotText { field })
     }
@@ -100,7 +100,7 @@ impl Reader {
         self.buffer.len()
     }
 
-    /// All that is left.
+    /// Returns the remaining bytes.
     #[must_use]
     pub fn rest(self) -> Bytes {
         self.buffer
@@ -112,13 +112,13 @@ impl Reader {
     }
 }
 
-/// Fields that are taken one after another: from a buffer, or from what comes by pieces.
+/// Reads fields in sequence, from a buffer or from input that arrives in chunks.
 pub trait Fields {
     /// Takes an integer.
     ///
     /// # Errors
     ///
-    /// [`Malformed::Short`] where too few bytes are left; so for all of them.
+    /// [`Malformed::Short`] if too few bytes are left. The same holds for the other methods.
     fn u8(&mut self, field: &'static str) -> Result<u8, Malformed>;
 
     /// Takes an integer.
@@ -135,11 +135,11 @@ pub trait Fields {
     /// As [`Fields::u8`].
     fn u64(&mut self, field: &'static str) -> Result<u64, Malformed>;
 
-    /// Takes so many bytes, which are at most `limit`.
+    /// Takes a byte string of at most `limit` bytes.
     ///
     /// # Errors
     ///
-    /// As [`Fields::u8`]; [`Malformed::Unknown`] where they are more.
+    /// As [`Fields::u8`]; [`Malformed::Unknown`] if it is longer than `limit`.
     fn bytes_within(&mut self, field: &'static str, limit: u32) -> Result<Bytes, Malformed>;
 }
 
@@ -182,7 +182,7 @@ pub trait Write: BufMut {
         self.put_u64_le(value);
     }
 
-    /// Puts a byte string of at most 4 GiB; a longer one is cut, which no caller comes near.
+    /// Puts a byte string of at most 4 GiB. A longer one is truncated, but no caller comes near that size.
     fn write_bytes(&mut self, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         self.put_u32_le(length);

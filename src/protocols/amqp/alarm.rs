@@ -1,4 +1,4 @@
-//! `connection.blocked` and `connection.unblocked`: a publisher is told why it waits.
+//! `connection.blocked` and `connection.unblocked`: notifies a publisher of why it is blocked.
 
 use ferrymq_core::Session;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -8,28 +8,28 @@ use crate::{
     connection::Connection,
 };
 
-/// What this connection knows of why publishers wait. Only one that publishes is told: some clients send nothing at all
+/// A connection's alarm state. Only a connection that publishes is notified, because some clients send nothing at all
 /// while they are blocked, not even acknowledgements.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm {
-    /// Why publishers wait, where they do.
+    /// Why publishers are blocked, if they are.
     reason: Option<String>,
-    /// This one waits for memory.
+    /// This connection is waiting for memory.
     pub(crate) short: bool,
     /// The present alarm has held back a publish or a commit of this connection.
     pub(crate) told: bool,
-    /// The last that the client was sent of the two is `connection.blocked`, for an alarm or because the broker stops.
+    /// The client was sent `connection.blocked`, for an alarm or a shutdown, and no `connection.unblocked` since.
     is_blocked: bool,
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Publishers wait, for a reason, or wait no more.
+    /// Raises the alarm for `reason`, or clears it if that is `None`.
     pub(crate) fn on_alarm(&mut self, reason: Option<String>) {
         self.alarm.reason = reason;
         self.tell_alarm();
     }
 
-    /// Tells the client why publishers wait, where it is one.
+    /// Notifies the client of the alarm state, if it is a publisher.
     pub(crate) fn tell_alarm(&mut self) {
         let short = self.alarm.short.then_some("low on memory");
         match self.alarm.reason.as_deref().or(short) {
@@ -48,7 +48,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Tells the client to publish no more, where it understands that.
+    /// Sends `connection.blocked`, if the client supports it.
     pub(crate) fn block(&mut self, blocked: ConnectionBlocked) {
         if self.peer.blocked {
             self.alarm.is_blocked = true;
@@ -56,7 +56,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Takes that back, where it was told.
+    /// Sends `connection.unblocked`, if the client was blocked.
     pub(crate) fn unblock(&mut self) {
         if std::mem::take(&mut self.alarm.is_blocked) {
             self.send(0, ConnectionUnblocked {});

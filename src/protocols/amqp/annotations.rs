@@ -1,4 +1,5 @@
-//! Between properties and [`Annotations`]: they are read at a publish, and what the broker added is written at a delivery.
+//! Converts between properties and [`Annotations`]: reads them on publish, and writes the broker's additions on
+//! delivery.
 
 use bytes::Bytes;
 use ferrymq_core::{Annotations, Death, Message, PropertyFormat};
@@ -31,16 +32,17 @@ pub(crate) fn read(properties: &Bytes, scan: &PropertyScan) -> Result<Option<Box
     Ok(annotations.boxed())
 }
 
-/// Returns whether a content header with so many bytes of properties fits a frame. It cannot be split.
+/// Returns whether a content header with `properties` bytes of properties fits into a frame. It cannot be split.
 pub(crate) fn fits(properties: usize, frame_max: u32) -> bool {
     const CLASS_WEIGHT_AND_SIZE: usize = 12;
     properties + CLASS_WEIGHT_AND_SIZE + OVERHEAD_BYTES as usize <= frame_max as usize
 }
 
-/// Returns the properties that a client gets, or none where these are the stored ones. A message of a log has an `offset`.
+/// Returns the properties to deliver, or `None` if the stored ones need no change. A message from a log has an
+/// `offset`.
 ///
-/// A client closes its connection at a frame above `frame_max`, and would do so at each redelivery. So the oldest deaths are
-/// left out where the header would grow beyond that, and then the other added headers. The offset always stays.
+/// A client closes its connection on a frame above `frame_max`, and would do so on every redelivery. So if the header
+/// would grow too large, this omits the oldest deaths first and then the other added headers. The offset always stays.
 pub(crate) fn write(message: &Message, offset: Option<u64>, frame_max: u32) -> Result<Option<Bytes>, DecodeError> {
     static NO_PROPERTIES: Bytes = Bytes::from_static(&[0, 0]);
     let stored = match message.properties.format {
@@ -61,7 +63,7 @@ fn annotated(mut properties: Bytes, annotations: &Annotations, frame_max: u32) -
     let mut removed = Vec::new();
     if !annotations.deaths.is_empty() {
         properties = codec::without_expiration(&properties)?;
-        // A publisher's own must not pass for the broker's where that does not fit.
+        // A publisher's own `x-death` must not pass for the broker's if the broker's does not fit.
         removed.push("x-death");
         // A dead-letter routing key has replaced all keys.
         removed.extend(annotations.cc.is_empty().then_some("CC"));

@@ -1,33 +1,33 @@
-//! A large frame that has begun to come, and whose memory that is.
+//! Memory accounting for a large frame that has partly arrived.
 //!
-//! Mostly it is of what is set apart for reading (`wire.rs`). Where none is left of that, the frame takes of the budget before
-//! the rest of it is read, under the turns and the patience of a body in several frames. Nothing is read with it then, so it
-//! was handled once the input is empty.
+//! Usually the frame uses the memory pool for input (`wire.rs`). If that is exhausted, it reserves from the main budget
+//! before the rest is read, with the same turns and progress checks as a multi-frame body. Nothing else is read along
+//! with it then, so an empty input buffer means that it was handled.
 
 use ferrymq_core::Session;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{connection::Connection, fault::Stop};
 
-/// What the frame that is read has of the budget.
+/// The budget reservation of the frame being read.
 #[derive(Debug, Default)]
 pub(crate) enum Announced {
-    /// It needs none.
+    /// The frame needs no reservation.
     #[default]
     Nothing,
-    /// There is none, and it is not waited for yet. The client is not read from.
+    /// No memory is available, and the connection does not wait for it yet. Reading is paused.
     PutOff,
-    /// It has some.
+    /// The frame has a reservation.
     Paid {
-        /// So much of [`Connection::incoming`].
+        /// Its part of [`Connection::incoming`].
         bytes: u64,
-        /// How much of it had come when it was looked last whether the client goes on.
+        /// The bytes that had arrived at the last progress check.
         seen: Option<u64>,
     },
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Gives back what the last frame has left, and sees to it that there is memory for the one that has begun.
+    /// Releases what remains of the last frame's reservation, and reserves memory for the partly received frame.
     pub(crate) async fn pay_for_frame(&mut self) -> Result<(), Stop> {
         if let Announced::Paid { bytes, .. } = self.announced {
             if !self.wire.input().is_empty() {
@@ -45,7 +45,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         if self.channels.behind_bytes() == 0 {
             self.make_room(bytes).await?;
         } else if !self.incoming.try_take(bytes) {
-            // What came before it goes first, and would not while memory is waited for: there may be acknowledgements.
+            // Earlier frames go first, as they may contain acknowledgements. Waiting for memory here would block them.
             self.announced = Announced::PutOff;
             return Ok(());
         }
@@ -54,8 +54,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         Ok(())
     }
 
-    /// So many bytes of the frame that is handled are to be kept. They get what it has of the budget; gives how many are left
-    /// without, and how much it has still.
+    /// Transfers the current frame's reservation to the `kept` bytes that outlive it. Returns how many of them are not
+    /// covered, and what remains of the reservation.
     pub(crate) fn keep_of_frame(&mut self, kept: u64) -> (u64, u64) {
         let Announced::Paid { bytes, .. } = &mut self.announced else { return (kept, 0) };
         let paid = if self.wire.input().is_empty() { kept.min(*bytes) } else { 0 };
@@ -63,8 +63,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         (kept - paid, *bytes)
     }
 
-    /// Notes how much has come of a frame that has memory of the budget and is not handled yet; gives how much more that is
-    /// than the last time.
+    /// Returns how many bytes of an unhandled frame with a reservation have arrived since the last call.
     pub(crate) fn came_of_frame(&mut self) -> Option<u64> {
         let Announced::Paid { seen, .. } = &mut self.announced else { return None };
         let now = self.wire.input().len() as u64;

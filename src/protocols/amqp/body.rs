@@ -1,19 +1,19 @@
 //! The body of a message that comes in several frames.
 //!
-//! It is gathered in blocks, and joined when it is whole. Room for all that was announced would cost nothing only where it is
-//! new to the process: the allocator gives what others have just freed, which is resident, and a client that stops early would
-//! keep megabytes for which nothing was taken of the budget of memory.
+//! The body is collected in blocks and joined when complete. Allocating the announced size up front would be free only
+//! for memory new to the process. But the allocator reuses recently freed memory, which is resident, so a client that
+//! stops early would hold megabytes that the memory budget does not count.
 
 use std::mem;
 
 use bytes::Bytes;
 
-/// The most that is set aside at a time. A body that has no more is not joined.
+/// The maximum size of one allocation. A body of at most this size needs no join.
 const BLOCK: usize = 256 * 1024;
-/// The least, where a body has as much.
+/// The minimum allocation, unless the body is smaller.
 pub(crate) const LEAST_ROOM: usize = 4096;
 
-/// What came of a body.
+/// The part of a body received so far.
 #[derive(Debug)]
 pub(crate) struct Body {
     size: usize,
@@ -23,32 +23,32 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// One that is to have so many bytes.
+    /// Creates an empty body with an announced length of `size` bytes.
     pub(crate) fn new(size: usize) -> Self {
         Self { size, full: Vec::new(), last: Vec::new() }
     }
 
-    /// Bytes that were announced.
+    /// Returns the announced size in bytes.
     pub(crate) fn size(&self) -> usize {
         self.size
     }
 
-    /// Bytes that came.
+    /// Returns the number of bytes received.
     pub(crate) fn came(&self) -> usize {
         self.full.len() * BLOCK + self.last.len()
     }
 
-    /// Whether anything is set aside for it.
+    /// Whether a buffer is allocated yet.
     pub(crate) fn has_room(&self) -> bool {
         self.last.capacity() > 0
     }
 
-    /// Adds a piece, which has no more than is left of what was announced.
+    /// Appends `piece`, which must not exceed the rest of the announced size.
     pub(crate) fn put(&mut self, mut piece: &[u8]) {
         loop {
             let (now, later) = piece.split_at(piece.len().min(BLOCK - self.last.len()));
             if self.last.capacity() == 0 || self.last.capacity() - self.last.len() < now.len() {
-                // For as much again as has come.
+                // Grow to twice the received size.
                 let room = (2 * (self.came() + now.len())).max(LEAST_ROOM).min(self.size);
                 self.last.reserve_exact(room.saturating_sub(self.came()).min(BLOCK - self.last.len()));
             }
@@ -61,7 +61,7 @@ impl Body {
         }
     }
 
-    /// All that came.
+    /// Returns all received bytes in one buffer.
     pub(crate) fn join(self) -> Bytes {
         if self.full.is_empty() {
             return self.last.into();

@@ -1,4 +1,4 @@
-//! A channel's state; what is done with it is in `methods/` and `deliver.rs`.
+//! A channel's state. The operations on it are in `methods/` and `deliver.rs`.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -24,9 +24,9 @@ use crate::{
     wire::kept,
 };
 
-/// What a frame that waits takes beyond its payload.
+/// The memory that a queued frame uses beyond its payload.
 pub(crate) const FRAME_OVERHEAD: usize = 64;
-/// Messages that a connection may have begun without memory of the budget for their properties.
+/// The number of incomplete messages per connection whose properties are not charged to the budget.
 const UNCOUNTED: usize = 16;
 
 /// A consumer of a channel.
@@ -34,50 +34,53 @@ const UNCOUNTED: usize = 16;
 pub(crate) struct Consumer {
     pub(crate) tag: ByteString,
     pub(crate) queue: QueueName,
-    /// Its client does not acknowledge: what it was sent is settled here.
+    /// The client does not acknowledge, so the front end settles what it sends.
     pub(crate) no_ack: bool,
-    /// Its `basic.cancel` waits behind a request. Some clients throw away what comes for it meanwhile, which matters only
-    /// with `no_ack`.
+    /// Its `basic.cancel` is queued behind a pending request. Some clients discard deliveries that arrive meanwhile,
+    /// which matters only with `no_ack`.
     pub(crate) is_cancelled: bool,
-    /// What was held of its queue is on its way back. It stays paused meanwhile, or later messages would overtake these.
+    /// The deliveries held back from its queue are being requeued. It stays paused meanwhile, or later messages would
+    /// overtake them.
     pub(crate) is_giving_back: bool,
-    /// What it may hold unsettled, whatever the others do.
+    /// Its own limit of unsettled deliveries, independent of other consumers.
     pub(crate) prefetch: Option<NonZeroU16>,
     /// Replaces the consumer timeout of its queue.
     pub(crate) timeout: Option<Duration>,
-    /// Its deliveries that the client has not read keep this when it goes.
+    /// When the consumer is removed, its deliveries that the client has not read yet keep this alive.
     pub(crate) room: Arc<Room>,
 }
 
-/// The memory that is set apart for a consumer.
+/// The memory reserved for a consumer.
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// What it takes by being there. That bounds how many there are, and with that the least windows, which take no other.
+    /// The consumer's fixed overhead. It bounds the number of consumers, and thus also the minimum-size windows, which
+    /// reserve no other memory.
     pub(crate) _memory: Share,
     pub(crate) _window: Option<Arc<Share>>,
 }
 
-/// A message on its way in: its method is there, its header and body are not all.
+/// An incomplete publish: its method has arrived, but not all of its header and body.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     pub(crate) publish: BasicPublish,
     pub(crate) content: Option<IncomingContent>,
 }
 
-/// The part of it that follows its content header.
+/// The state of an incomplete publish once its content header has arrived.
 #[derive(Debug)]
 pub(crate) struct IncomingContent {
     pub(crate) properties: Bytes,
-    /// Bytes that were taken of the budget of memory for the properties, and for the room of a body that began with little.
+    /// Bytes reserved from the memory budget for the properties, and for the spare capacity of a body whose first piece
+    /// was small.
     pub(crate) kept: u64,
-    /// What came of a body that takes more than one frame.
+    /// The received part of a multi-frame body.
     pub(crate) body: Body,
-    /// How much of it there was when it was looked last whether the client goes on.
+    /// The value of `gathered` at the last progress check.
     pub(crate) seen: Option<u64>,
 }
 
 impl IncomingContent {
-    /// Bytes that were taken of the budget of memory for it.
+    /// Returns the bytes reserved from the memory budget for this message.
     pub(crate) fn gathered(&self) -> u64 {
         self.body.came() as u64 + self.kept
     }
@@ -88,34 +91,35 @@ impl IncomingContent {
 pub(crate) struct Channel {
     pub(crate) incoming: Option<Incoming>,
     pub(crate) confirms: Option<Confirms>,
-    /// There is always one after `tx.select`.
+    /// Always set after `tx.select`.
     pub(crate) transaction: Option<Box<OpenTransaction>>,
     pub(crate) replies: Option<Box<ReplyConsumer>>,
     pub(crate) consumers: HashMap<ConsumerId, Consumer>,
     pub(crate) by_tag: HashMap<ByteString, ConsumerId>,
-    /// What new consumers may hold unsettled.
+    /// The prefetch limit for each new consumer.
     pub(crate) prefetch: Option<NonZeroU16>,
-    /// What all consumers together may hold unsettled.
+    /// The prefetch limit shared by all consumers.
     pub(crate) shared_prefetch: Option<NonZeroU16>,
-    /// That is used up, and those of its consumers that acknowledge are paused.
+    /// The shared prefetch is used up, and the consumers that acknowledge are paused.
     pub(crate) is_paused: bool,
-    /// Deliveries that there is no room for under `shared_prefetch`, or no memory to keep; each consumer's window bounds them.
+    /// Deliveries held back because `shared_prefetch` is used up, or there is no memory to track them. Bounded by each
+    /// consumer's window.
     pub(crate) held: Held<Delivery>,
     pub(crate) unsettled: Unsettled,
     pub(crate) keeping: Keeping,
     pub(crate) last_delivery_tag: u64,
-    /// What an empty queue name stands for.
+    /// The queue that an empty queue name refers to.
     pub(crate) last_queue: Option<QueueName>,
-    /// Events that came for a consumer before its subscription returned; none where no subscription is under way.
+    /// Events that arrived for a consumer before its subscribe call returned. `None` if no subscription is in flight.
     pub(crate) early: Option<Vec<Event>>,
-    /// A publish waits, or a commit that has some.
+    /// A publish, or a commit with publishes, is pending.
     pub(crate) publishing: bool,
-    /// Its client has closed it, or has gone, while a request waits. Deliveries are held from then on, and go back in the end:
-    /// the client throws them away, and those that need no acknowledgement would be lost.
+    /// The client closed the channel or disconnected while a request is pending. From then on deliveries are held back,
+    /// and finally requeued: the client would discard them, and `no_ack` ones would be lost.
     pub(crate) is_abandoned: bool,
     /// Counts it while it is open.
     pub(crate) _counted: Option<OpenChannel>,
-    /// What it takes by being there, unless it is one of the first few.
+    /// The reservation for the channel's fixed overhead. The first few channels need none.
     pub(crate) _memory: Option<Share>,
 }
 
@@ -148,23 +152,23 @@ impl Channel {
         !self.is_abandoned && !self.is_full() && self.keeping.allows(self.unsettled.len() + 1)
     }
 
-    /// Deliveries that came for it and are not settled, whether or not the client has them.
+    /// Returns the number of unsettled deliveries, whether sent to the client or held back.
     pub(crate) fn kept(&self) -> usize {
         self.unsettled.len() + self.held.len()
     }
 
-    /// Whether something is held that has memory of the budget: a large message, or one of a log.
+    /// Whether a held-back delivery uses budget memory: a large message, or one from a log.
     pub(crate) fn holds_memory(&self) -> bool {
         self.held.iter().any(|(_, delivery)| delivery.memory.is_some() || delivery.id.reader.is_some())
     }
 
-    /// What a consumer with this prefetch may hold. What there would be no room for under the channel's is left to others, and
-    /// so is what there is no memory to keep for.
+    /// Returns the effective limit for a consumer with `prefetch`. Messages beyond the channel's shared prefetch, or
+    /// beyond the memory to track them, are left to other consumers.
     pub(crate) fn limit(&self, prefetch: Option<NonZeroU16>) -> Option<NonZeroU16> {
         [prefetch, self.shared_prefetch, self.keeping.most].into_iter().flatten().min()
     }
 
-    /// Notes what a method will end that waits behind a request.
+    /// Marks the channel or consumer that `method` will end, while that method is still queued behind a request.
     fn foresee(&mut self, method: &Bytes) {
         self.is_abandoned |= method.starts_with(&ChannelClose::PREFIX);
         if method.starts_with(&BasicCancel::PREFIX)
@@ -187,13 +191,13 @@ impl Channel {
     }
 }
 
-/// What a channel number stands for just now.
+/// The current state of a channel number.
 #[derive(Debug, Default)]
 pub(crate) enum ChannelState {
     #[default]
     Free,
     Open(Box<Channel>),
-    /// The client was told that it is closed, and has not answered.
+    /// The broker has sent `channel.close`, and the client has not answered.
     Closing,
 }
 
@@ -203,13 +207,14 @@ pub(crate) struct Channels {
     slots: Slots,
     /// How many are open.
     count: usize,
-    /// Bytes of frames that wait behind requests.
+    /// Bytes of the frames queued behind pending requests.
     behind_bytes: usize,
-    /// Numbers at which frames may go on.
+    /// The channels whose queued frames can be processed again.
     resumed: VecDeque<u16>,
-    /// Where a message began last: its properties may still be where they were read.
+    /// The channel on which a message last began. Its properties may still point into the input buffer.
     pub(crate) begun: Option<u16>,
-    /// Where messages began whose properties are not counted; they may be whole by now.
+    /// The channels with messages whose properties are not charged to the budget. These messages may be complete by
+    /// now.
     uncounted: Vec<u16>,
 }
 
@@ -230,12 +235,13 @@ impl Channels {
         }
     }
 
-    /// What there is of a message that is not whole, from its header on.
+    /// Returns the content of the channel's incomplete message, once its header has arrived.
     pub(crate) fn content(&mut self, number: u16) -> Option<&mut IncomingContent> {
         self.get(number)?.incoming.as_mut()?.content.as_mut()
     }
 
-    /// Makes the message at this number one of the few whose properties are not counted; gives whether there is a place.
+    /// Exempts the properties of the message on channel `number` from the budget. Returns false if the few exemptions
+    /// are used up.
     pub(crate) fn leave_uncounted(&mut self, number: u16) -> bool {
         let mut uncounted = std::mem::take(&mut self.uncounted);
         uncounted.retain(|other| *other != number && self.content(*other).is_some());
@@ -247,7 +253,7 @@ impl Channels {
         has_place
     }
 
-    /// Puts another thing at this number, and gives the channel that was there.
+    /// Sets the state of channel `number`. Returns the channel that was open there, if any.
     pub(crate) fn put(&mut self, number: u16, state: ChannelState) -> Option<Box<Channel>> {
         let slot = self.slots.make(number)?;
         self.count += usize::from(matches!(state, ChannelState::Open(_)));
@@ -257,14 +263,14 @@ impl Channels {
         before
     }
 
-    /// A request waits: what comes for this number waits behind it.
+    /// Marks a request as pending on channel `number`. Further frames for it are queued.
     pub(crate) fn waits(&mut self, number: u16) {
         if let Some(slot) = self.slots.make(number) {
             slot.busy = true;
         }
     }
 
-    /// The request was answered.
+    /// Resumes channel `number` after its request was answered.
     pub(crate) fn goes_on(&mut self, number: u16) {
         if let Some(slot) = self.slots.get_mut(number) {
             slot.busy = false;
@@ -276,14 +282,14 @@ impl Channels {
         self.slots.get(number).is_some_and(|slot| slot.busy)
     }
 
-    /// Whether the client has something to settle on a channel where that would not wait behind a request.
+    /// Whether the client has unsettled deliveries on a channel without a pending request.
     pub(crate) fn can_settle(&mut self) -> bool {
         let has_unsettled =
             |state: &ChannelState| matches!(state, ChannelState::Open(channel) if channel.unsettled.len() > 0);
         self.slots.all().any(|slot| !slot.busy && has_unsettled(&slot.state))
     }
 
-    /// Puts a frame behind the request that waits at its number, and gives it back where there is none.
+    /// Queues `frame` behind its channel's pending request. Returns the frame if no request is pending.
     pub(crate) fn put_behind(&mut self, mut frame: Frame) -> Option<Frame> {
         let Some(slot) = self.slots.get_mut(frame.channel).filter(|slot| slot.busy) else {
             return Some(frame);
@@ -299,7 +305,7 @@ impl Channels {
         None
     }
 
-    /// Whether a `channel.close` waits at this number.
+    /// Whether a `channel.close` is queued on channel `number`.
     pub(crate) fn has_close_behind(&self, number: u16) -> bool {
         let Some(slot) = self.slots.get(number) else { return false };
         slot.behind
@@ -307,7 +313,8 @@ impl Channels {
             .any(|frame| frame.kind == FrameKind::Method && frame.payload.starts_with(&ChannelClose::PREFIX))
     }
 
-    /// Whether a `basic.cancel` of this tag waits at this number. Nothing is decoded: thousands of frames may wait.
+    /// Whether a `basic.cancel` for `tag` is queued on channel `number`. Decodes nothing, because thousands of frames
+    /// may be queued.
     pub(crate) fn has_cancel_behind(&self, number: u16, tag: &str) -> bool {
         // The tag stands between its length and `nowait`.
         let cancels = |method: &[u8]| {
@@ -318,7 +325,7 @@ impl Channels {
         slot.behind.iter().any(|frame| frame.kind == FrameKind::Method && cancels(&frame.payload))
     }
 
-    /// The next frame that waited behind a request, and does so no more.
+    /// Returns the next queued frame of a channel whose request was answered.
     pub(crate) fn next_behind(&mut self) -> Option<Frame> {
         while let Some(&number) = self.resumed.front() {
             let slot = self.slots.get_mut(number).filter(|slot| !slot.busy);
@@ -337,17 +344,18 @@ impl Channels {
         None
     }
 
-    /// Bytes of frames that wait behind requests.
+    /// Returns the bytes of the frames queued behind pending requests.
     pub(crate) fn behind_bytes(&self) -> usize {
         self.behind_bytes
     }
 
-    /// What is added to a channel's own numbers to tell its publishes from those of its forerunners.
+    /// Returns the offset added to a channel's publish sequence numbers, to distinguish them from those of earlier
+    /// channels with the same number.
     pub(crate) fn published_before(&self, number: u16) -> u64 {
         self.slots.get(number).map_or(0, |slot| slot.published_before)
     }
 
-    /// Takes all open channels of a connection that ends, by number. Their numbers are closing from now on.
+    /// Removes and returns all open channels in number order, when the connection ends. Their state becomes `Closing`.
     #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
     pub(crate) fn take_open(&mut self) -> Vec<Box<Channel>> {
         self.count = 0;

@@ -1,15 +1,15 @@
-//! Publishes that wait, what came behind requests, and whose memory that is.
+//! Memory accounting for pending publishes, and for frames queued behind pending requests.
 //!
-//! It may stay for as long as a disk is full, so it is not of the budget, which consumers need to empty that disk. Beyond a
-//! little it has memory that is set apart, and nobody waits for that: where there is none, the first frame that might have to
-//! be kept stays where it is, with all behind it, until a request is answered or there is some. Where no request waits, no
-//! frame needs any.
+//! They may stay for as long as a disk is full, so they do not use the main budget, which consumers need to empty that
+//! disk. Beyond a small allowance they use a separate pool, which nobody waits on. If it is exhausted, input processing
+//! stops at the first frame that might have to be kept, until a request is answered or memory is available. While no
+//! request is pending, no frame needs this memory.
 //!
-//! Publishers can use up that memory, and keep it until the disk has room. So there is a reserve for connections that may have
-//! acknowledgements behind that frame: docs/decisions/0049-a-reserve-for-who-acknowledges.md.
+//! Publishers can exhaust the pool and hold it until the disk has space. So there is a reserve for connections that may
+//! have acknowledgements behind that frame: docs/decisions/0049-a-reserve-for-who-acknowledges.md.
 //!
-//! What a client published before it went waits on for a while, and its connection with it. Where the process takes too much
-//! memory, such connections could be what it takes: so they stay only as far as there is some of that which is set apart.
+//! After a client disconnects, its pending publishes and its connection linger for a while. If the process uses too
+//! much memory, such connections could be the cause, so they then linger only if the pool has memory for them.
 
 use ferrymq_core::{Session, Share, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -22,36 +22,38 @@ use crate::{
     peer::Peer,
 };
 
-/// Where more than this waits behind requests, nothing more is read.
+/// Reading pauses when more than this many bytes are queued behind requests.
 const BEHIND_MARK: usize = 1024 * 1024;
-/// Nor where publishes that wait have more than this beside the budget of memory: each of two thousand channels may have one.
+/// Reading also pauses when pending publishes hold more than this outside the memory budget. Each of two thousand
+/// channels may have one.
 const PUBLISHING_MARK: u64 = 2 * 1024 * 1024;
-/// Bytes of both together that need no memory.
+/// The bytes of queued frames and pending publishes together that need no reservation.
 const FREE: u64 = 8 * 1024;
-/// Memory is taken for so many at a time: frames wait all the time where a client publishes as fast as it can.
+/// Memory is reserved in steps of this size, because frames queue constantly when a client publishes at full speed.
 const STEP: u64 = 16 * 1024;
-/// What a connection counts as, beside what waits of it, once it is only there for the publishes of a client that has gone.
+/// The overhead charged for a connection that lingers only for a disconnected client's publishes, on top of its pending
+/// bytes.
 const LEFT_BEHIND: u64 = 64 * 1024;
-/// Bytes of [`Connection::incoming`] that a connection may have in any case, over all of its channels.
+/// The lower bound of a connection's limit for [`Connection::incoming`], in bytes over all channels.
 const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
-/// The most that it may have, where the budget of memory has as much.
+/// The upper bound of that limit, which applies if the memory budget is at least as large.
 const MOST_INCOMING: u64 = 256 * 1024 * 1024;
 
-/// What waits of a connection, but for the frames, which their channels have.
+/// Accounts for a connection's pending work. The queued frames themselves are kept by their channels.
 #[derive(Debug)]
 pub(crate) struct Clog {
-    /// Bytes of publishes that wait and that are not in [`Connection::incoming`]: what came in one frame.
+    /// Bytes of pending publishes that are not counted in [`Connection::incoming`]: those that arrived in one frame.
     pub(crate) publishing_bytes: u64,
-    /// Bytes of publishes that wait and that are in it.
+    /// Bytes of pending publishes that are counted in `Connection::incoming`.
     pub(crate) whole_bytes: u64,
-    /// What it may have there. Nothing else bounds that while it is its turn to go beyond the budget.
+    /// The limit for `Connection::incoming`. Nothing else bounds it during the connection's turn to exceed the budget.
     pub(crate) most_incoming: u64,
     memory: Share,
-    /// Taken last, and given back first.
+    /// Reserved last and released first.
     reserve: Share,
-    /// There was none for the next frame.
+    /// There was no memory for the next frame.
     is_short: bool,
-    /// There was none for a connection that its client has left behind: it ends at once.
+    /// There was no memory to linger after the client disconnected, so the connection ends at once.
     pub(crate) must_go: bool,
 }
 
@@ -63,18 +65,20 @@ impl Clog {
         Self { publishing_bytes: 0, whole_bytes: 0, most_incoming, memory, reserve, is_short: false, must_go: false }
     }
 
-    /// Whether nothing more is taken, while so many bytes wait behind requests, and so many are in [`Connection::incoming`].
+    /// Whether to stop taking frames, with `behind` bytes queued behind requests and `incoming` bytes in
+    /// [`Connection::incoming`].
     pub(crate) fn is_full(&self, behind: usize, incoming: u64) -> bool {
         self.is_short || self.has_too_much(incoming) || behind > BEHIND_MARK || self.publishing_bytes > PUBLISHING_MARK
     }
 
-    /// Whether so many bytes in [`Connection::incoming`] are held back. Only whole messages go without more being read.
+    /// Whether `incoming` bytes in [`Connection::incoming`] call for backpressure. Only complete messages can drain
+    /// while reading is paused.
     fn has_too_much(&self, incoming: u64) -> bool {
         self.whole_bytes > 0 && incoming > self.most_incoming
     }
 
-    /// Has memory for so many bytes, and for little more; gives whether there is enough. Whether the reserve may be used
-    /// is asked only where there is no other.
+    /// Adjusts the reservation to cover `bytes` with little to spare, and returns whether that succeeded. Calls
+    /// `may_use_reserve` only if the regular pool is exhausted.
     fn pay(&mut self, bytes: u64, may_use_reserve: impl FnOnce() -> bool) -> bool {
         let needed = bytes.saturating_sub(FREE).next_multiple_of(STEP);
         let taken = self.memory.taken() + self.reserve.taken();
@@ -95,8 +99,8 @@ impl Clog {
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Sees to it that there is memory for what waits, and for the next frame if that may wait too; gives whether that frame
-    /// may be taken.
+    /// Reserves memory for the pending work, and for the next frame if it may have to wait too. Returns whether that
+    /// frame may be taken.
     pub(crate) fn admit_frame(&mut self) -> bool {
         let coming = if self.has_waiting() { self.next_that_may_wait() } else { None };
         let frames = self.channels.behind_bytes() + coming.unwrap_or(0);
@@ -109,16 +113,16 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         !self.is_clogged()
     }
 
-    /// Whether a publish is held back of a client that has gone.
+    /// Whether the client has disconnected while one of its publishes is blocked.
     fn is_left_behind(&self) -> bool {
         self.ended.is_some() && self.is_held_back() && self.has_gone()
     }
 
-    /// Why a client that has more than its share is held back no longer, where it is not: its messages wait for the process to
-    /// take less memory, and may be what it takes.
+    /// Returns the error that closes a connection which is over its limit while the process is short of memory. Its
+    /// messages wait for that shortage to end, but may be its cause.
     pub(crate) fn keeps_up_alarm(&self) -> Option<Exception> {
         let is_in_the_way = self.clog.has_too_much(self.incoming.taken()) && self.peer.memory.is_process_short();
-        // One that ends anyway does so soon, and for its own reason.
+        // A connection that is already ending will close soon, and keeps its own reason.
         (is_in_the_way && self.ended.is_none()).then(|| {
             let most = self.clog.most_incoming;
             let sentence = format!(
@@ -128,8 +132,9 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         })
     }
 
-    /// What the frame that has begun would take, where it comes behind a request or is of a message. Others are not kept, and
-    /// go on whatever memory there is: acknowledgements on other channels may be what ends the wait.
+    /// Returns the memory that the next frame would need, if it would queue behind a request or is message content.
+    /// Other frames are not kept and proceed regardless of memory: acknowledgements on other channels may be what ends
+    /// the wait.
     fn next_that_may_wait(&mut self) -> Option<usize> {
         let (kind, number, bytes) = codec::announced_frame(self.wire.input())?;
         let may_wait = self.channels.is_busy(number) || matches!(kind, FrameKind::Header | FrameKind::Body);

@@ -1,4 +1,4 @@
-//! What is wrong with others, told once a minute however often they try.
+//! Logs other parties' errors once a minute, however often they retry.
 
 use std::{
     net::IpAddr,
@@ -8,7 +8,7 @@ use std::{
 use ferrymq_core::Lately;
 use tokio::time::Instant;
 
-/// Tells each thing once a minute.
+/// Logs each complaint at most once a minute.
 #[derive(Debug, Default)]
 pub struct Complaints {
     lately: Lately,
@@ -18,7 +18,7 @@ pub struct Complaints {
 #[derive(Debug, Default)]
 struct Told {
     left_out: u64,
-    /// When it was last said that some are left out.
+    /// When the number of suppressed messages was last logged.
     summed_up: Option<Instant>,
 }
 
@@ -27,15 +27,15 @@ impl Complaints {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Logs a warning, unless that was done lately.
+    /// Logs a warning, unless it was logged recently.
     pub fn tell(&self, complaint: &str) {
         if self.lately.is_news(complaint) {
             tracing::warn!("{complaint}");
         }
     }
 
-    /// Whether the caller is to log that a client from this address did not get in, for this reason. Where not, it is counted,
-    /// and the count is logged once a minute.
+    /// Returns whether the caller should log that a client from `address` failed to connect for `reason`. If not, the
+    /// failure is counted, and the count is logged once a minute.
     pub fn is_news(&self, address: IpAddr, reason: &str) -> bool {
         if self.lately.is_news_of(address, reason) {
             return true;
@@ -55,7 +55,7 @@ impl Complaints {
         false
     }
 
-    /// How often [`Self::is_news`] has said no.
+    /// Returns how often [`Self::is_news`] has returned false.
     #[must_use]
     pub fn left_out(&self) -> u64 {
         self.told().left_out

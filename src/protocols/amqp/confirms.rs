@@ -1,10 +1,10 @@
-//! Which publishes of a channel are confirmed, and how to tell its client in the fewest words.
+//! Tracks a channel's publisher confirms, and sends them in as few frames as possible.
 
 use std::collections::BTreeMap;
 
 use ferrymq_core::Confirmation;
 
-/// News that room is kept for. What a connection may have under way, it can have on each of its channels in turn.
+/// The capacity that `news` retains. A connection can reach its in-flight limit on each of its channels in turn.
 const ROOM: usize = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,7 +13,7 @@ enum State {
     Decided(Confirmation),
 }
 
-/// What to tell the client: `basic.ack` or `basic.nack`.
+/// A confirm to send: `basic.ack` or `basic.nack`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Word {
     pub(crate) confirmation: Confirmation,
@@ -21,14 +21,15 @@ pub(crate) struct Word {
     pub(crate) multiple: bool,
 }
 
-/// The publishes of a channel that are not told about yet.
+/// A channel's publishes whose confirms have not been sent yet.
 #[derive(Debug)]
 pub(crate) struct Confirms {
-    /// How many were numbered.
+    /// The number of sequence numbers assigned.
     count: u64,
-    /// By number. One may wait for as long as its shard has no leader, while any number of others overtake it.
+    /// Keyed by sequence number. A publish may wait for as long as its shard has no leader, while any number of others
+    /// overtake it.
     states: BTreeMap<u64, State>,
-    /// Decided since the client was last told.
+    /// The publishes decided since confirms were last sent.
     news: Vec<u64>,
 }
 
@@ -37,24 +38,24 @@ impl Confirms {
         Self { count: 0, states: BTreeMap::new(), news: Vec::new() }
     }
 
-    /// Numbers a publish.
+    /// Assigns the next sequence number to a publish.
     pub(crate) fn next(&mut self) -> u64 {
         self.count += 1;
         self.states.insert(self.count, State::Waiting);
         self.count
     }
 
-    /// How many were numbered.
+    /// Returns the number of sequence numbers assigned.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether some were not told about yet.
+    /// Whether any confirm has not been sent yet.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.states.is_empty()
     }
 
-    /// A publish is decided. What is decided already, or was never numbered, is passed over.
+    /// Records the outcome of a publish. Ignores a `number` that is already decided or was never assigned.
     pub(crate) fn decide(&mut self, number: u64, confirmation: Confirmation) {
         if let Some(state @ State::Waiting) = self.states.get_mut(&number) {
             *state = State::Decided(confirmation);
@@ -62,15 +63,17 @@ impl Confirms {
         }
     }
 
-    /// Tells all that is new: what is decided up to the oldest that waits in one word each run, the others singly.
+    /// Emits all new confirms: one per run of equal outcomes up to the oldest undecided publish, and the rest
+    /// individually.
     pub(crate) fn tell(&mut self, mut say: impl FnMut(Word)) {
         let mut run: Option<Word> = None;
         while let Some(oldest) = self.states.first_entry() {
             let State::Decided(confirmation) = *oldest.get() else { break };
             let (number, _) = oldest.remove_entry();
             match &mut run {
-                // No run spans one that was told. Some libraries keep what overtook others until it is its turn, and let a later
-                // word that spans it count for it: Go's would take a rejected message for stored.
+                // A run never spans a confirm that was already sent. Some libraries buffer an out-of-order confirm
+                // until its turn, and let a later `multiple` confirm override it: Go's would report a rejected message
+                // as stored.
                 Some(word) if word.confirmation == confirmation && word.delivery_tag + 1 == number => {
                     word.delivery_tag = number;
                     word.multiple = true;

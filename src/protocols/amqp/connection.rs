@@ -1,9 +1,9 @@
-//! An open connection: its state, and how it waits for many things at a time.
+//! An open connection: its state and its event loop.
 //!
-//! One task serves a connection. The requests of a channel are carried out in the order in which they came: while one waits
-//! ([`Connection::ask`]), what comes for its channel waits behind it, and the other channels go on. While nothing is left to do
-//! ([`Connection::read`]), so does the background: events become frames, frames are written, heartbeats are sent. So a queue that
-//! cannot be served just now keeps nobody from another one.
+//! One task serves a connection. A channel's requests run in arrival order: while one is pending ([`Connection::ask`]),
+//! later frames for that channel queue behind it, and the other channels continue. Background work runs while the task
+//! waits ([`Connection::read`]): events become frames, frames are written, heartbeats are sent. So an unavailable queue
+//! does not block access to other queues.
 
 use std::{
     future::{Future, poll_fn},
@@ -41,53 +41,53 @@ use crate::{
     wire::Wire,
 };
 
-/// How long what a client asked last goes on once it has gone. All that is bounded in time has come to its end by then; a
-/// publish may wait for as long as a disk is full, and what the client holds is wanted by others.
+/// How long a client's last requests continue after it has disconnected. All requests with a timeout have ended by
+/// then. A publish could wait for as long as a disk is full, but others need what the client holds.
 const LAST_REQUESTS: Duration = Duration::from_secs(20);
-/// How often it is looked whether a client has gone that is not read from.
+/// How often to check for a disconnect while reading is paused.
 const WATCH: Duration = Duration::from_secs(5);
 /// Events taken at a time.
 const EVENTS: usize = 64;
 
-/// What is done on a connection once a request was answered.
+/// A continuation that runs on the connection once a request is answered.
 pub(crate) type Then<'a, S, T> = Box<dyn FnOnce(&mut Connection<'a, S, T>) -> Result<(), Stop> + Send + 'a>;
 
-/// Future that is ready when the broker is to let its clients go.
+/// A future that completes when the broker should disconnect its clients.
 pub(crate) type Shutdown = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// An open connection.
 pub(crate) struct Connection<'a, S, T: 'a> {
-    /// Borrowed from the caller, so that a request can wait while the rest of this is in use.
+    /// Borrowed from the caller, so that a request can be pending while the other fields are in use.
     pub(crate) session: &'a S,
     pub(crate) wire: Wire<T>,
     pub(crate) peer: Peer,
     pub(crate) settings: Arc<Settings>,
     pub(crate) channels: Channels,
-    /// The memory of bodies that are not whole or not published yet, over all channels.
+    /// The memory of incomplete or not yet published bodies, over all channels.
     pub(crate) incoming: Share,
     pub(crate) announced: Announced,
     pub(crate) clog: Clog,
     pub(crate) unread: Unread,
-    /// The memory of deliveries that are not settled, where they are many.
+    /// The memory of unsettled deliveries, if there are many.
     pub(crate) kept: Share,
-    /// Methods that it has carried out since it last gave way to other tasks, but for those of single messages.
+    /// The number of methods handled since the task last yielded, not counting publishes and settlements.
     pub(crate) methods_in_a_row: u32,
-    /// Of its own changes of shared prefetches.
+    /// Rate-limits this connection's changes of shared prefetches.
     pub(crate) prefetch_pace: Pace,
     pub(crate) resumed: Resumed,
     pub(crate) stalls: Stalls<'a>,
     pub(crate) timeouts: Timeouts,
-    /// Channels whose clients are to be told of confirms.
+    /// The channels that have confirms to send.
     pub(crate) with_news: Vec<u16>,
     pub(crate) alarm: Alarm,
-    /// The method that is carried out: class and number.
+    /// The class ID and method ID of the method being handled.
     pub(crate) method: (u16, u16),
     pub(crate) requests: Requests<'a, Then<'a, S, T>>,
-    /// Why the connection ends, once nothing waits any more.
+    /// The reason to end the connection with, once no request is pending.
     pub(crate) ended: Option<Stop>,
-    /// When it ends in any case.
+    /// The deadline at which it ends regardless.
     ends_at: Option<Pin<Box<Sleep>>>,
-    /// When it is looked next whether the client has gone, where it is not read from.
+    /// The timer of the next disconnect check while reading is paused.
     watch: Option<Pin<Box<Sleep>>>,
     settling: Settling,
     events: Option<EventReceiver>,
@@ -95,7 +95,7 @@ pub(crate) struct Connection<'a, S, T: 'a> {
     pub(crate) heartbeat: Option<Pin<Box<Sleep>>>,
     pub(crate) patience: Patience,
     shutdown: Option<Shutdown>,
-    /// The broker stops; when this is ready, the client is let go.
+    /// Set when the broker shuts down. The client is disconnected when it fires.
     shutdown_deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -150,12 +150,12 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         self.wire.output.method(channel, method);
     }
 
-    /// The channel, which is open: who calls this was sent there by its number.
+    /// Returns the open channel `number`. Callers were dispatched by that number, so it is open.
     pub(crate) fn channel(&mut self, number: u16) -> Result<&mut Channel, Exception> {
         self.channels.get(number).ok_or_else(|| Exception::new(Code::ChannelError, "expected 'channel.open'"))
     }
 
-    /// Settles soon, together with what else is settled meanwhile.
+    /// Adds deliveries to the batch that will be settled soon.
     pub(crate) fn settle_later(&mut self, settlement: Settlement, add: impl FnOnce(&mut Vec<DeliveryId>)) {
         if self.settling.how != settlement {
             self.settle_now();
@@ -164,7 +164,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         add(&mut self.settling.ids);
     }
 
-    /// Settles what was put off. Needed before any request that could see the difference.
+    /// Flushes the batched settlements. Required before any request that could observe them.
     pub(crate) fn settle_now(&mut self) {
         let session = self.session;
         self.settling.tell(|ids, how| session.settle(ids, how));
@@ -177,18 +177,19 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         }
     }
 
-    /// Carries out a request of a channel, and then does what is to be done with its answer: now, or when it comes.
+    /// Runs `request` for channel `number`, and calls `then` with the answer, either at once or when it arrives.
     pub(crate) fn ask<R: Send + 'a>(
         &mut self,
         number: u16,
         request: impl Future<Output = R> + Send + 'a,
         then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
     ) -> impl Future<Output = Result<(), Stop>> {
-        // Before a future has it: each connection, however idle, would have room for the largest request.
+        // Box it before a future captures it. Otherwise every connection, even an idle one, would have space for the
+        // largest request.
         self.ask_boxed(number, Box::pin(request), then, None)
     }
 
-    /// The same. Where it has a `given_up`, the request goes no further once the client has gone, and that is done instead.
+    /// Like `ask`. If `given_up` is set and the client disconnects, the request is dropped and `given_up` runs instead.
     pub(crate) async fn ask_boxed<R: Send + 'a>(
         &mut self,
         number: u16,
@@ -215,36 +216,36 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         Ok(())
     }
 
-    /// The connection ends, once what was asked before is done.
+    /// Ends the connection once the earlier requests are done.
     pub(crate) fn end_soon(&mut self, stop: Stop) {
         self.channels.open().for_each(|channel| channel.is_abandoned = true);
         self.ended = Some(stop);
         self.ends_at = Some(Box::pin(sleep_until(Instant::now() + LAST_REQUESTS)));
     }
 
-    /// Whether the client has gone. One that waits for the answer to its `connection.close` has not.
+    /// Whether the client has disconnected. A client that awaits the answer to its `connection.close` has not.
     pub(crate) fn has_gone(&self) -> bool {
         matches!(self.ended, Some(Stop::Gone | Stop::Socket(_))) || self.wire.has_gone()
     }
 
-    /// Whether a request waits.
+    /// Whether a request is pending.
     pub(crate) fn has_waiting(&self) -> bool {
         self.requests.has_waiting()
     }
 
-    /// Whether the broker holds back what the client publishes. Nothing else may last for as long as a disk is full.
+    /// Whether the broker blocks the client's publishes. Nothing else can last for as long as a disk is full.
     pub(crate) fn is_held_back(&self) -> bool {
         let publishes =
             |number| matches!(self.channels.state(number), ChannelState::Open(channel) if channel.publishing);
         self.alarm.short || self.requests.waits_on(publishes)
     }
 
-    /// Whether so much waits, in requests or behind them, that nothing more is taken.
+    /// Whether pending requests and queued frames hold so much that no more frames are taken.
     pub(crate) fn is_clogged(&self) -> bool {
         self.ended.is_some() || self.clog.is_full(self.channels.behind_bytes(), self.incoming.taken())
     }
 
-    /// Whether the client is not read from, because what it sent before waits.
+    /// Whether reading is paused because the client's earlier input is still waiting.
     pub(crate) fn is_deaf(&self) -> bool {
         self.alarm.short || self.is_clogged() || self.is_put_off()
     }
@@ -253,25 +254,25 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         matches!(self.announced, Announced::PutOff)
     }
 
-    /// Looks which requests were answered; gives whether there are any.
+    /// Polls the pending requests, and returns whether any answers are available.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        // Requests get further only here, so nobody has to be woken when the client goes.
+        // Requests only make progress here, so a disconnect needs no wakeup.
         if self.requests.can_give_up() && self.has_gone() {
             self.requests.give_up();
         }
         if self.requests.poll(cx) {
-            // The client may have spoken, and not have been listened to.
+            // The client may have sent data while it was not being read.
             self.wire.last_read = Instant::now();
         }
         self.requests.has_answers()
     }
 
-    /// Whether the broker stops.
+    /// Whether the broker is shutting down.
     pub(crate) fn is_shutting_down(&self) -> bool {
         self.shutdown_deadline.is_some()
     }
 
-    /// Waits for more to do: from the client, by an answer, or because the broker stops.
+    /// Waits for more work: client input, an answer, or the start of a shutdown.
     pub(crate) async fn read(&mut self) -> Result<(), Stop> {
         let was_shutting_down = self.is_shutting_down();
         poll_fn(|cx| {
@@ -299,11 +300,11 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             }
             let read = self.wire.poll_read(cx);
             if read.is_ready() || !self.wire.is_broken() {
-                // What is left of one wait would cut the next one short.
+                // Reset the timer, or its remainder would shorten the next wait.
                 self.watch = None;
             }
             match read {
-                // What the client sent before it went is done all the same.
+                // Still process what the client sent before it disconnected.
                 Poll::Ready(Err(stop)) if self.has_waiting() => {
                     self.end_soon(stop);
                     Poll::Ready(Ok(()))
@@ -312,7 +313,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
                     self.session.heard();
                     Poll::Ready(Ok(()))
                 }
-                // Nothing says that such a socket ever comes to its end.
+                // A broken socket is not guaranteed to ever report the end of the stream.
                 Poll::Pending if self.wire.is_broken() => self.poll_gone(cx),
                 other => other,
             }
@@ -320,20 +321,20 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         .await
     }
 
-    /// Looks every so often whether the client has gone, while it is not read from. Memory is looked for anew after that,
-    /// also for a connection that ends soon.
+    /// Periodically checks for a disconnect while reading is paused. After each check the memory reservation is
+    /// retried, even for a connection that is about to end.
     fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stop>> {
         let watch = self.watch.get_or_insert_with(|| Box::pin(sleep(WATCH)));
         ready!(watch.as_mut().poll(cx));
         self.watch = None;
         if self.ended.is_none() && self.wire.has_gone() {
-            // Requests that wait, and the frames behind them, may still be done; what is in the input buffer is not taken.
+            // Pending requests and the frames queued behind them may still complete. The input buffer is not processed.
             self.end_soon(Stop::Gone);
         }
         Poll::Ready(Ok(()))
     }
 
-    /// Waits until there is memory for more of what the client publishes. It is not read from meanwhile.
+    /// Waits until `bytes` more are reserved for the client's publishes. Reading is paused meanwhile.
     pub(crate) async fn make_room(&mut self, bytes: u64) -> Result<(), Stop> {
         if self.incoming.try_take(bytes) {
             return Ok(());
@@ -349,9 +350,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
                 if let Poll::Ready(stop) = self.poll_background(cx, Waiting::Broker) {
                     return Poll::Ready(Err(stop));
                 }
-                // What was asked before goes on, and is followed up after this.
+                // Earlier requests keep running. Their answers are handled after this wait.
                 self.poll_answers(cx);
-                // Whoever has the memory may wait for as long as a disk is full.
+                // Watch for a disconnect: the holder of the memory may wait for as long as a disk is full.
                 while watch.as_mut().poll(cx).is_ready() {
                     if self.wire.has_gone() {
                         return Poll::Ready(Err(Stop::Gone));
@@ -369,8 +370,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         Ok(())
     }
 
-    /// Waits for more to do. A client that goes on beyond the budget of memory has to finish in time, where others wait for
-    /// their turn.
+    /// Waits for more work. A client that exceeds the memory budget must finish in time if others are waiting for their
+    /// turn.
     pub(crate) async fn read_in_turn(&mut self) -> Result<(), Stop> {
         let Some(until) = self.incoming.until() else { return self.read().await };
         if let Ok(read) = timeout_at(until, self.read()).await {
@@ -379,8 +380,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         self.on_turn_over(self.has_waiting())
     }
 
-    /// The time of a turn is up. It goes on where nobody waits for it, or the client is held back. Other delays count only a
-    /// few times: a client can have requests wait, or be slow to take their answers, for as long as it likes.
+    /// Handles the expiry of a turn. It is extended if nobody waits for memory, or if the broker blocks the client.
+    /// Other delays extend it only a few times, because a client can keep requests pending, or read their answers
+    /// slowly, for as long as it likes.
     fn on_turn_over(&mut self, is_delayed: bool) -> Result<(), Stop> {
         let goes_on = !self.peer.memory.is_short() || self.is_held_back() || (is_delayed && self.incoming.reprieve());
         if !goes_on {
@@ -390,7 +392,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         Ok(())
     }
 
-    /// Waits until the client took what it was sent. Its turn beyond the budget of memory runs meanwhile.
+    /// Waits until the client has read its backlog of output. The timer of its turn to exceed the memory budget keeps
+    /// running.
     pub(crate) async fn drain(&mut self) -> Result<(), Stop> {
         while let Some(until) = self.incoming.until() {
             if let Ok(drained) = timeout_at(until, self.until_drained()).await {
@@ -407,7 +410,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             if let Poll::Ready(stop) = self.poll_background(cx, Waiting::Output) {
                 return Poll::Ready(Err(stop));
             }
-            // What was asked before goes on, and is followed up after this: others may wait for what a request holds.
+            // Earlier requests keep running, because others may wait for what they hold. Their answers are handled
+            // after this wait.
             self.poll_answers(cx);
             if self.is_flooded() { Poll::Pending } else { Poll::Ready(Ok(())) }
         })
@@ -416,7 +420,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         Ok(())
     }
 
-    /// Does all that can be done without the client's next request. Ready only where the connection ends.
+    /// Does all work that needs no client input. Returns `Ready` only if the connection ends.
     fn poll_background(&mut self, cx: &mut Context<'_>, waiting: Waiting) -> Poll<Stop> {
         loop {
             if let Err(stop) = self.take_events(cx) {
@@ -427,7 +431,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             if self.wire.write_or_discard(cx) {
                 self.channels.open().for_each(|channel| channel.is_abandoned = true);
             }
-            // What comes for it may be there already.
+            // If credit was returned, new deliveries may already be waiting.
             if !self.tell_passed_on() {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Between the domain's words and the protocol's.
+//! Converts between domain types and protocol types.
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{
@@ -13,10 +13,11 @@ use crate::{
     settings::{FRAME_MAX, MAX_MESSAGE_BYTES},
 };
 
-/// Stands for a header that is no number of a partition. No topic has so many, so that one with partitions refuses the message;
-/// for all other exchanges the header is the program's own, as in RabbitMQ.
+/// Stands for a header that is not a valid partition number. No topic has that many partitions, so a partitioned topic
+/// refuses the message. For all other exchanges the header belongs to the application, as in RabbitMQ.
 const NO_PARTITION: u32 = u32::MAX;
-/// How the refusal of a get from a quorum queue with a single active consumer begins. RabbitMQ gives it the code of a lock.
+/// The prefix of the refusal for a get from a quorum queue with a single active consumer. RabbitMQ reports it as
+/// `RESOURCE_LOCKED`.
 const LOCKED: &str = "cannot obtain access to locked queue";
 
 impl From<Refusal> for Exception {
@@ -60,7 +61,7 @@ impl From<InvalidName> for Exception {
     }
 }
 
-/// The name of an exchange that is not the default one, of which nothing may be asked but to route.
+/// Parses an exchange name. Refuses the default exchange, which supports only routing.
 pub(crate) fn named_exchange(name: ByteString) -> Result<ExchangeName, Exception> {
     let name = ExchangeName::new(name)?;
     if name.is_default() {
@@ -69,7 +70,7 @@ pub(crate) fn named_exchange(name: ByteString) -> Result<ExchangeName, Exception
     Ok(name)
 }
 
-/// The name of a queue as a client writes it: RabbitMQ cuts line breaks off, and so do we.
+/// Parses a queue name from a client. Strips line breaks, as RabbitMQ does.
 pub(crate) fn queue_name(name: ByteString) -> Result<QueueName, InvalidName> {
     if name.contains(['\r', '\n']) {
         return QueueName::new(name.replace(['\r', '\n'], ""));
@@ -77,12 +78,12 @@ pub(crate) fn queue_name(name: ByteString) -> Result<QueueName, InvalidName> {
     QueueName::new(name)
 }
 
-/// Whether a broker takes a message from `user`, wherever it is to go: for who has to know that before publishing it.
-/// `properties` are flags and list as in a content header.
+/// Checks whether a broker would accept a message from `user`, regardless of its destination. This is for callers that
+/// must know before they publish. `properties` holds the flags and the list, as in a content header.
 ///
 /// # Errors
 ///
-/// The sentence that it would be refused with.
+/// The error text that the broker would refuse it with.
 pub fn check_publish(routing_key: &str, properties: Bytes, body_bytes: u64, user: &str) -> Result<(), String> {
     let mut frame = BytesMut::new();
     codec::put_content_header(&mut frame, 1, body_bytes, &properties);
@@ -92,7 +93,7 @@ pub fn check_publish(routing_key: &str, properties: Bytes, body_bytes: u64, user
     message(publish, properties, Bytes::new(), user, None).map(drop).map_err(|refused| refused.sentence)
 }
 
-/// Bytes that a content header announces, where they are no more than `most`.
+/// Returns the body size that a content header announces, or an error if it exceeds `most`.
 pub(crate) fn body_size(size: u64, most: u64) -> Result<usize, Exception> {
     usize::try_from(size).ok().filter(|_| size <= most).ok_or_else(|| {
         let sentence = format!("message size {size} is larger than configured max size {most}");
@@ -100,11 +101,11 @@ pub(crate) fn body_size(size: u64, most: u64) -> Result<usize, Exception> {
     })
 }
 
-/// A message, from its method, its properties and its body; and the partition that it is to go to, where it says so.
+/// Builds a message from its method, properties and body. Also returns its target partition, if it names one.
 ///
 /// # Errors
 ///
-/// Where its properties are malformed, name another user than the one who sends it, or ask for a direct reply without a
+/// Fails if the properties are malformed, name a user other than the sender, or ask for a direct reply without a
 /// `reply_address`.
 pub(crate) fn message(
     publish: BasicPublish,
@@ -146,7 +147,7 @@ fn partition(properties: &Bytes) -> Result<Option<u32>, Exception> {
     Ok(Some(number.unwrap_or(NO_PARTITION)))
 }
 
-/// Property flags and list as in a content header; empty where there are none.
+/// Returns the property flags and list as in a content header, or an empty slice if there are none.
 pub(crate) fn properties_to_amqp(properties: &Properties) -> &[u8] {
     match properties.format {
         PropertyFormat::None => &[],

@@ -1,11 +1,11 @@
-//! What only this protocol knows to count. The rest is counted behind the port, for all protocols alike.
+//! AMQP-specific counters. Everything else is counted behind the port, for all protocols alike.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
-/// Counts of all connections that have it in their [`Settings`](crate::Settings).
+/// Counters for all connections that share them through their [`Settings`](crate::Settings).
 #[derive(Debug, Default)]
 pub struct Counts {
     channels: AtomicU64,
@@ -19,7 +19,7 @@ impl Counts {
         self.channels.load(Ordering::Relaxed)
     }
 
-    /// Messages that went to no queue, and were sent back to their publishers, which had asked for that.
+    /// The number of unroutable mandatory messages that were returned to their publishers.
     #[must_use]
     pub fn returned(&self) -> u64 {
         self.returned.load(Ordering::Relaxed)
@@ -30,7 +30,7 @@ impl Counts {
     }
 }
 
-/// A channel that is open, for as long as this lives.
+/// A guard that counts a channel as open until it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenChannel(Arc<Counts>);
 

@@ -1,4 +1,4 @@
-//! What a client shows to be let in, by mechanism.
+//! Parses a client's credentials, for each authentication mechanism.
 
 use bytes::Bytes;
 use ferrymq_core::Credentials;
@@ -21,7 +21,7 @@ fn malformed(mechanism: &str) -> Exception {
     Exception::new(Code::SyntaxError, format!("the response is not one of the mechanism {mechanism}"))
 }
 
-/// RFC 4616: whom to act for (passed over), user and password, parted by zeros.
+/// RFC 4616: authorization identity (ignored), user and password, separated by NUL bytes.
 fn plain(response: &[u8]) -> Result<Credentials, Exception> {
     let text = std::str::from_utf8(response).map_err(|_| malformed("PLAIN"))?;
     let mut parts = text.split('\0');

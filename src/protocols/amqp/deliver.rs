@@ -1,4 +1,4 @@
-//! Events of the session, as the client reads them: deliveries, confirms, cancels, alarms.
+//! Turns session events into frames for the client: deliveries, confirms, cancels, alarms.
 
 use bytes::BufMut;
 use ferrymq_core::{ByteString, Confirmation, ConsumerId, Delivery, Event, Message, Session, Settlement};
@@ -41,7 +41,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             return;
         };
         if no_ack && is_cancelled {
-            // They are not told as taken, so its window closes.
+            // No credit is returned for them, so the consumer's window closes.
             self.settle_later(Settlement::Requeue, |ids| ids.extend(deliveries.iter().map(|delivery| delivery.id)));
             return;
         }
@@ -49,11 +49,12 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.keep(number, coming);
         let Some(channel) = self.channels.get(number) else { return };
         let has_memory = channel.keeping.allows(channel.unsettled.len() + coming);
-        // What is not acknowledged takes no room, and may be the answer that the client needs before it settles the others.
+        // `no_ack` deliveries do not count against the limits, and may be the reply that the client needs before it
+        // settles the others.
         let needs_room = !no_ack && (channel.shared_prefetch.is_some() || !channel.held.is_empty() || !has_memory);
         if needs_room || channel.is_abandoned {
             channel.held.put(consumer, deliveries);
-            // Those that have no room yet keep their memory.
+            // Deliveries that stay held back keep their memory.
             self.patience.keeps_many = true;
             return self.deliver_held(number);
         }
@@ -64,14 +65,14 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.passed_on(consumer, count, before);
     }
 
-    /// Puts deliveries back into their queue that the client was not sent.
+    /// Requeues deliveries that were never sent to the client.
     pub(crate) fn give_back(&mut self, consumer: ConsumerId, deliveries: Vec<Delivery>) {
         let count = u32::try_from(deliveries.len()).unwrap_or(u32::MAX);
         self.settle_later(Settlement::Requeue, |ids| ids.extend(deliveries.iter().map(|delivery| delivery.id)));
         self.session.taken(consumer, count);
     }
 
-    /// Gives back what was held for a consumer that is gone, and passes on what waited behind it.
+    /// Requeues the deliveries held back for a removed consumer, and sends those that waited behind them.
     pub(crate) fn give_back_held(&mut self, number: u16, consumer: ConsumerId) {
         let Some(channel) = self.channels.get(number) else { return };
         let own = channel.held.take_of(consumer);
@@ -81,14 +82,15 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.deliver_held(number);
     }
 
-    /// Passes on what was held, as far as there is room now. Consumers get more only where some is left.
+    /// Sends held-back deliveries as far as the channel's limits allow. Consumers get more only if capacity remains.
     pub(crate) fn deliver_held(&mut self, number: u16) {
         while let Some(channel) = self.channels.get(number) {
             if !channel.has_room() {
                 break;
             }
             let Some((consumer, delivery)) = channel.held.pop_front() else { break };
-            // Consumers of logs are not paused, and could take all room for ever: the others are resumed where one gets some.
+            // Log consumers are never paused and could take all capacity forever, so resume the others whenever one
+            // gets a delivery.
             if delivery.id.reader.is_some() {
                 self.pause_or_resume(number);
             }
@@ -128,7 +130,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.keep_until_written(delivery.memory);
     }
 
-    /// Writes the header and the body of a message. One of a log has an `offset`.
+    /// Writes a message's header and body. A message from a log has an `offset`.
     pub(crate) fn put_content(&mut self, number: u16, message: &Message, offset: Option<u64>) {
         let changed = annotations::write(message, offset, self.peer.frame_max).unwrap_or_else(|error| {
             // Properties are checked when they are published.
@@ -143,7 +145,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         let before = self.channels.published_before(number);
         let Some(confirms) = self.channels.get(number).and_then(|channel| channel.confirms.as_mut()) else { return };
         for (sequence, confirmation) in decided {
-            // Up to `before` they are of a channel that had this number and is closed.
+            // Sequences up to `before` belong to a closed channel that had this number.
             if let Some(own) = sequence.checked_sub(before) {
                 confirms.decide(own, confirmation);
             }
@@ -151,7 +153,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.has_news(number);
     }
 
-    /// Has the client told of this channel's confirms, soon and together with what else is decided by then.
+    /// Schedules the channel's confirms to be sent soon, batched with any others decided by then.
     pub(crate) fn has_news(&mut self, number: u16) {
         if !self.with_news.contains(&number) {
             self.with_news.push(number);
@@ -194,7 +196,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     }
 }
 
-/// `basic.deliver`, written from what is there: this is done once a message.
+/// Writes `basic.deliver` directly from borrowed fields, because this runs once per message.
 pub(crate) fn put_deliver(
     output: &mut Output,
     channel: u16,

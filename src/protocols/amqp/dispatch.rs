@@ -1,4 +1,4 @@
-//! From a frame to what is done about it.
+//! Dispatches frames to their handlers.
 
 use ferrymq_core::Session;
 use tokio::{
@@ -20,8 +20,8 @@ use crate::{
 };
 
 pub(crate) const PUBLISH: (u16, u16) = (60, 40);
-/// After so many methods other tasks have the thread. A few bytes can cost a look at each channel of the connection, and the
-/// runtime counts only reads and writes: it would let megabytes of these through at a time.
+/// The task yields after this many methods. A few bytes can cost a scan of all the connection's channels, and the
+/// runtime counts only reads and writes, so it would let megabytes of them through at a time.
 const METHODS_IN_A_ROW: u32 = 128;
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
@@ -34,7 +34,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 failed => failed,
             };
             let served = match served {
-                // What was asked before is done by now, or has had its time.
+                // Earlier requests have finished or timed out by now.
                 Err(Stop::ClosedByClient) if !self.has_waiting() => self.close().await,
                 served => served,
             };
@@ -44,8 +44,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Ends a connection that its client has closed, once it is decided which auto-delete queues go with its consumers: whoever
-    /// declares one of them after the answer gets a queue that stays.
+    /// Ends a connection that the client has closed. First waits until it is decided which auto-delete queues are
+    /// deleted with its consumers, so that a queue redeclared after the answer is not deleted.
     async fn close(&mut self) -> Result<(), Stop> {
         channel_class::close_all(self).await?;
         if !self.has_waiting() {
@@ -55,17 +55,17 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         Ok(())
     }
 
-    /// Waits for more, once nothing keeps what was read.
+    /// Waits for more work, after making sure that nothing pins the input buffer.
     async fn read_on(&mut self) -> Result<(), Stop> {
         if let Some(number) = self.channels.begun.take() {
             basic_publish::keep_properties(self, number).await?;
         }
-        // Not before: properties are kept with the memory that their frame has.
+        // Only now, because kept properties take over their frame's reservation.
         self.pay_for_frame().await?;
         self.read_in_turn().await
     }
 
-    /// Does all that can be done: first what waited for answers, and what came behind that.
+    /// Does all available work, starting with answered requests and the frames queued behind them.
     pub(crate) async fn serve_frames(&mut self) -> Result<(), Stop> {
         loop {
             let (number, done) = if let Some((number, then)) = self.requests.next_answer() {
@@ -85,7 +85,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 Err(Stop::Exception(exception)) if number != 0 && exception.ends_channel_only() => {
                     channel_class::close_with(self, number, exception).await?;
                 }
-                // What was asked before is done before.
+                // Finish the earlier requests first.
                 Err(Stop::ClosedByClient) if self.has_waiting() => self.end_soon(Stop::ClosedByClient),
                 done => done?,
             }
@@ -95,7 +95,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             if self.methods_in_a_row >= METHODS_IN_A_ROW {
                 self.methods_in_a_row = 0;
                 yield_now().await;
-                // The client may have spoken, and not have been listened to.
+                // The client may have sent data while it was not being read.
                 self.wire.last_read = Instant::now();
             }
         }
@@ -134,12 +134,13 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 self.channels.put(number, ChannelState::Free);
                 return Ok(());
             }
-            // Both ends closed it at a time.
+            // Both ends closed the channel at the same time.
             (ChannelState::Closing, Method::ChannelClose(_)) => {
                 self.send(number, crate::codec::ChannelCloseOk {});
                 return Ok(());
             }
-            // Refused below, as by RabbitMQ. The definition has it passed over, but then its client would wait for ever.
+            // Refused below, as in RabbitMQ. The specification says to ignore it, but then the client would wait
+            // forever.
             (ChannelState::Closing, Method::ChannelOpen(_)) => {}
             (ChannelState::Closing, _) => return Ok(()),
             // The answer to a close that the client's own close had overtaken.
@@ -173,7 +174,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             Method::ChannelFlow(flow) => Ok(channel_class::flow(self, number, &flow)?),
             Method::ChannelClose(_) => channel_class::close(self, number).await,
             Method::ChannelOpen(_) => Err(Exception::new(Code::ChannelError, "second 'channel.open' seen").into()),
-            // The answer to a `basic.cancel` of ours, though that asks for none.
+            // The answer to the broker's `basic.cancel`, although that requests none.
             Method::BasicCancelOk(_) | Method::ChannelFlowOk(_) => Ok(()),
             other => {
                 let sentence = format!("a client may not send '{}' on channel {number}", other.name());
@@ -201,7 +202,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     }
 }
 
-/// Whether a method publishes or settles. Those cost little, and less where many are done together.
+/// Whether a method publishes or settles. These are cheap, and cheaper still in batches.
 fn is_of_message(method: &Method) -> bool {
     matches!(method, Method::BasicPublish(_) | Method::BasicAck(_) | Method::BasicNack(_) | Method::BasicReject(_))
 }

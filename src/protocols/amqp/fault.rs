@@ -1,4 +1,4 @@
-//! What goes wrong, in the protocol's words: section 1.2 of the definition, and how a connection ends.
+//! Protocol errors (section 1.2 of the specification), and the reasons why a connection ends.
 
 use std::io;
 
@@ -54,8 +54,8 @@ impl Code {
         matches!(self, Self::ConnectionForced | Self::ResourceError | Self::InternalError)
     }
 
-    /// Whether it ends the channel alone. The definition has a resource error end the connection; here it says that one
-    /// queue cannot be served just now, with which the other channels have nothing to do.
+    /// Whether the error closes only the channel. In the specification a resource error closes the connection. Here it
+    /// means that one queue is temporarily unavailable, which does not concern the other channels.
     fn ends_channel_only(self) -> bool {
         matches!(
             self,
@@ -69,12 +69,12 @@ impl Code {
     }
 }
 
-/// A client is told what it did wrong, and its channel or its connection is closed.
+/// An error that is reported to the client, and closes its channel or connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Exception {
     pub(crate) code: Code,
     pub(crate) sentence: String,
-    /// Class and number of the method at fault; zeros where it is none.
+    /// The class ID and method ID of the failed method, or zeros if there is none.
     pub(crate) method: (u16, u16),
 }
 
@@ -91,12 +91,12 @@ impl Exception {
         Self::new(Code::NotImplemented, sentence)
     }
 
-    /// The broker ends the connection by itself.
+    /// Creates the error for a connection that the broker closes on its own initiative.
     pub(crate) fn forced(reason: &str) -> Self {
         Self::new(Code::ConnectionForced, format!("broker forced connection closure with reason '{reason}'"))
     }
 
-    /// Says which method it was, where that is not said yet.
+    /// Sets the failed method, unless it is already set.
     pub(crate) fn at(mut self, method: (u16, u16)) -> Self {
         if self.method == (0, 0) {
             self.method = method;
@@ -108,7 +108,7 @@ impl Exception {
         self.code.ends_channel_only()
     }
 
-    /// What the client reads; cut to the 255 bytes of a short string where it is written.
+    /// Returns the reply text. The encoder truncates it to the 255 bytes of a short string.
     pub(crate) fn text(&self) -> String {
         format!("{} - {}", self.code.name(), self.sentence)
     }
@@ -132,26 +132,28 @@ impl From<FrameError> for Exception {
 /// Why a connection ends.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// The client did wrong; it is told so. Where only a channel is to end, the connection goes on.
+    /// An error to report to the client. If it closes only a channel, the connection continues.
     Exception(Exception),
     /// The client closed it, and waits for the answer.
     ClosedByClient,
-    /// The client closed it, and what it sent before was not done in time. It gets no answer, which would say that all was.
+    /// The client closed it, but its earlier requests did not finish in time. It gets no answer, as that would imply
+    /// that they did.
     CutShort,
-    /// The client let go of the socket.
+    /// The client closed the socket.
     Gone,
-    /// The client sent another hello, or refused logins are not to be told about.
+    /// The client sent a different protocol header, or its login was refused and it does not support being notified of
+    /// that.
     Unwelcome,
     /// Nothing was heard from the client for too long.
     Silent,
-    /// The client takes nothing of what it is sent, and others need the memory.
+    /// The client does not read what it is sent, and others need the memory.
     Stuck,
     /// The socket failed.
     Socket(io::Error),
 }
 
 impl Stop {
-    /// Says at which method the client did wrong, where it did and that is not said yet.
+    /// Sets the failed method of an exception, unless it is already set.
     pub(crate) fn at(self, method: (u16, u16)) -> Self {
         match self {
             Self::Exception(exception) => Self::Exception(exception.at(method)),
@@ -181,7 +183,7 @@ impl From<FrameError> for Stop {
 impl From<io::Error> for Stop {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            // A TLS connection that was cut without being ended first.
+            // A TLS connection that was cut without a TLS shutdown.
             io::ErrorKind::UnexpectedEof => Self::Gone,
             _ => Self::Socket(error),
         }

@@ -1,8 +1,8 @@
 //! From a client's first byte to its open virtual host: section 2.2.4.
 //!
-//! Who is refused only for now is told at `connection.open`, and not before. RabbitMQ's clients for Java and .NET take any end
-//! between `connection.start-ok` and `connection.tune` for a wrong password, and Spring's listeners do not try again then. So
-//! `connection.tune` does not say that a password was right.
+//! A temporary refusal is reported at `connection.open`, not earlier. RabbitMQ's Java and .NET clients treat any close
+//! between `connection.start-ok` and `connection.tune` as a wrong password, and Spring's listeners then do not retry.
+//! So `connection.tune` does not imply that the password was right.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ use crate::{
 
 const OPEN: (u16, u16) = (10, 40);
 
-/// What a client is when it was let in.
+/// The result of a successful handshake.
 pub(crate) struct Opened<S> {
     pub(crate) session: S,
     pub(crate) events: EventReceiver,
@@ -60,7 +60,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     let capabilities = Capabilities::of(std::mem::take(&mut start_ok.client_properties));
     let login = tokio::select! {
         biased;
-        // A password may wait for its turn longer than a broker that stops waits for a client.
+        // A password check may be queued for longer than a stopping broker waits for a client.
         () = shutdown::begun(shutdown.clone()) => Err(shutdown::exception()),
         login = log_in(broker, address, &start_ok, &capabilities, settings) => login?,
     };
@@ -107,7 +107,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     Ok(Opened { session, events, peer })
 }
 
-/// The protocol's name and version. Another hello is answered with ours as soon as it differs.
+/// Reads the protocol header. As soon as it differs from ours, replies with ours.
 async fn greet<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>) -> Result<(), Stop> {
     loop {
         let input = wire.input();
@@ -125,7 +125,7 @@ async fn greet<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>) -> Result<
     }
 }
 
-/// The next method on channel 0, after all that is to be written.
+/// Flushes the output, then reads the next method on channel 0.
 async fn read_method<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>) -> Result<Method, Stop> {
     wire.flush().await?;
     loop {
@@ -149,7 +149,8 @@ fn unexpected(method: &Method, expected: &str) -> Stop {
     Exception::new(Code::CommandInvalid, sentence).at(method.numbers()).into()
 }
 
-/// Who the client is, or else what it is to be told at `connection.open`, which is the same whatever its password.
+/// Returns the client's identity, or the error to report at `connection.open`. That error does not depend on the
+/// password.
 async fn log_in<B: Broker>(
     broker: &B,
     address: SocketAddr,
@@ -218,8 +219,8 @@ fn not_opened(refusal: Refusal, identity: &Identity) -> Exception {
     exception.at(OPEN)
 }
 
-/// What a client can do. Nothing else is kept of its properties: a table takes dozens of times the memory of its bytes, and
-/// thousands of strangers may wait for their passwords to be checked.
+/// A client's capabilities. Its other properties are dropped: a decoded table uses dozens of times its encoded size,
+/// and thousands of unauthenticated clients may be waiting for password checks.
 struct Capabilities {
     authentication_failure_close: bool,
     consumer_cancel_notify: bool,
@@ -240,11 +241,12 @@ impl Capabilities {
     }
 }
 
-/// What clients take the broker for. Some do without what they do not find promised by product and version: Kombu, and so
-/// Celery, without `global` of `basic.qos`; NServiceBus does not connect at all, below 3.10.
+/// The product and version reported to clients. Some clients disable features based on them: Kombu, and thus Celery,
+/// drops `global` of `basic.qos`; NServiceBus does not connect at all below 3.10.
 ///
-/// It stays below 4.0, from which on Kombu 5.7 does without `global` too. A Celery worker could not raise its prefetch for the
-/// tasks that it holds to begin later, and would get no other once it holds as many as its first prefetch.
+/// The version stays below 4.0, from which Kombu 5.7 also drops `global`. A Celery worker then could not raise its
+/// prefetch for the tasks that it holds to start later, and would get no other task once these fill its initial
+/// prefetch.
 const LEVEL: (&str, &str) = ("RabbitMQ", "3.13.7");
 
 fn server_properties(settings: &Settings) -> Table {

@@ -6,19 +6,19 @@ use tokio::time::Instant;
 
 use crate::{connection::Connection, fault::Stop};
 
-/// What a connection does while it waits.
+/// What a connection is waiting for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Waiting {
-    /// For the client to send: it must be heard from.
+    /// For input. The client must send something in time.
     Input,
-    /// For the broker: the client may not be listened to, and cannot be found silent.
+    /// For the broker. Reading may be paused, so the client cannot time out.
     Broker,
-    /// For the client to take what it was sent: it must take some.
+    /// For the client to read its output. It must make progress.
     Output,
 }
 
 impl<S, T> Connection<'_, S, T> {
-    /// Sends a heartbeat when one is due. Ready where the client has been silent for too long.
+    /// Sends a heartbeat when one is due. Returns `Ready` if the client has been silent for too long.
     pub(crate) fn poll_heartbeat(&mut self, cx: &mut Context<'_>, waiting: Waiting) -> Poll<Stop> {
         let (Some(interval), Some(sleep)) = (self.peer.heartbeat, &mut self.heartbeat) else { return Poll::Pending };
         while sleep.as_mut().poll(cx).is_ready() {
@@ -34,10 +34,10 @@ impl<S, T> Connection<'_, S, T> {
             }
             let mut speak_at = written + interval / 2;
             if speak_at <= now {
-                // Where something waits to be written, the socket is full, and a heartbeat would not get through.
+                // If output is pending, the socket is full and a heartbeat would not get through.
                 if self.wire.output.is_empty() {
                     self.wire.output.heartbeat();
-                    // It is written in the next turn.
+                    // The next poll writes it.
                     cx.waker().wake_by_ref();
                 }
                 speak_at = now + interval / 2;

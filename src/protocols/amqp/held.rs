@@ -1,18 +1,20 @@
-//! Deliveries that wait for room on their channel.
+//! Deliveries that are held back until their channel's limits allow sending them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_core::ConsumerId;
 
-/// In the order in which they came, and by consumer: thousands of those may go at a time, and each costs only what is its own.
+/// Indexed by arrival order and by consumer. Thousands of consumers may be removed at once, and each removal touches
+/// only its own deliveries.
 #[derive(Debug)]
 pub(crate) struct Held<D> {
     last: u64,
     by_turn: BTreeMap<u64, (ConsumerId, D)>,
     turns: BTreeSet<(ConsumerId, u64)>,
-    /// The turns that are kept for consumers that gave back what they had here. Nothing leaves while there are any.
+    /// Positions reserved for consumers whose held-back deliveries were requeued. Nothing is sent while any is
+    /// reserved.
     places: BTreeMap<ConsumerId, u64>,
-    /// How often in a row it was looked, and something was here and nothing had left.
+    /// The number of consecutive checks that found deliveries held back and none sent.
     looks: u32,
 }
 
@@ -54,7 +56,7 @@ impl<D> Held<D> {
         Some((consumer, delivery))
     }
 
-    /// Counts a look.
+    /// Counts one stall check.
     pub(crate) fn look(&mut self) {
         self.looks = if self.is_empty() { 0 } else { self.looks.saturating_add(1) };
     }
@@ -71,7 +73,7 @@ impl<D> Held<D> {
         self.by_turn.get(&self.first_turn(consumer)?).map(|(_, delivery)| delivery)
     }
 
-    /// Takes out those of one consumer. The next one that comes for it has the turn of the first.
+    /// Removes the deliveries of `consumer`, and reserves the position of the first for its next delivery.
     pub(crate) fn take_keeping_place(&mut self, consumer: ConsumerId) -> Vec<D> {
         let Some(turn) = self.first_turn(consumer) else { return Vec::new() };
         let own = self.take_of(consumer);
@@ -83,12 +85,12 @@ impl<D> Held<D> {
         self.places.remove(&consumer);
     }
 
-    /// Keeps no turn for anybody; gives whether one was kept.
+    /// Drops all reserved positions. Returns whether there were any.
     pub(crate) fn give_up_places(&mut self) -> bool {
         !std::mem::take(&mut self.places).is_empty()
     }
 
-    /// Takes out those of one consumer, and keeps no turn for it.
+    /// Removes the deliveries of `consumer`, and drops its reserved position.
     pub(crate) fn take_of(&mut self, consumer: ConsumerId) -> Vec<D> {
         self.give_up_place(consumer);
         let mut own = Vec::new();

@@ -1,8 +1,9 @@
-//! Deliveries that a client does not settle. Each takes memory here and at its queue's leader, for as long as the client likes.
+//! Memory accounting for unsettled deliveries. Each uses memory here and on its queue's leader, for as long as the
+//! client likes.
 //!
-//! Any channel may have a few, and some as long as there is memory that is set apart for that. For more, memory is taken of
-//! the budget; where there is none, its consumers get no more before enough is settled. Who settles hardly anything is let go
-//! in the end, where others wait for memory, and what it kept goes to others.
+//! Every channel may have a few, and more while a separate pool has memory. Beyond that allowance, memory is reserved
+//! from the main budget. If there is none, the channel's consumers get nothing more until enough is settled. A client
+//! that settles almost nothing while others wait for memory is eventually disconnected, and its messages go to others.
 
 use std::num::NonZeroU16;
 
@@ -15,56 +16,59 @@ use crate::{
     fault::{Code, Exception},
 };
 
-/// Deliveries that any channel may have unsettled, whatever others have.
+/// The number of unsettled deliveries that every channel may have, regardless of others.
 const FEW: usize = 8;
-/// Deliveries that one of a few channels may have unsettled; for more, memory is taken for as many at a time.
+/// A channel's allowance of unsettled deliveries if its connection has few channels. Beyond it, memory is reserved in
+/// steps of the same size.
 const SOME: usize = 1024;
-/// Many channels of a connection share so many.
+/// The allowance that a connection's channels share if there are many.
 const SHARED: usize = 16 * SOME;
-/// Bytes that each takes on all brokers together, about.
+/// The approximate bytes per unsettled delivery, summed over all brokers.
 const BYTES: u64 = 256;
-/// Where it keeps more than some, a client settles one of so many parts at least from one look to the next.
+/// With more than `SOME` unsettled, a client must settle at least one in `PARTS` of them between two checks.
 const PARTS: usize = 64;
-/// So many times in a row it may settle less.
+/// The limit of consecutive checks in which it settles less.
 const LOOKS: u32 = 4;
-/// One that keeps no more than some, as workers do, may settle nothing so many times. Not for ever: on many channels, that
-/// may be all the memory of its address.
+/// The limit of checks without any settlement for a client with at most `SOME` unsettled, such as a worker. It is
+/// finite because, over many channels, these may use all the memory of its address.
 const LOOKS_WITH_SOME: u32 = 60;
-/// And so many where what it settles may wait behind a publish, which is not overtaken: that may be what was made of these
-/// messages. Not for ever, as publishers may wait for the very memory that it keeps.
+/// The limit of checks if the client's settlements may be queued behind a publish. They do not overtake it, as it may
+/// be the result of processing those messages. It is finite because publishers may be waiting for the very memory that
+/// the client holds.
 const LOOKS_HELD_BACK: u32 = 60;
-/// And so many times it may settle nothing at all, while what waits for room under its prefetch has memory.
+/// The limit of checks without any settlement while deliveries held back by the prefetch use memory.
 const LOOKS_WITHOUT_ROOM: u32 = 60;
 
-/// What a channel's client keeps.
+/// Memory accounting for one channel's unsettled deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct Keeping {
-    /// Deliveries that memory was set apart for. It stays while the channel does, as the room for them does, and also where
-    /// fewer are free later: the client may have them still.
+    /// The number of deliveries covered by the separate pool. Like the capacity for them, the reservation lasts as long
+    /// as the channel, even if the allowance shrinks later: the client may still hold them.
     apart: usize,
-    /// That memory.
+    /// The reservation for `apart`.
     memory_apart: Option<Share>,
-    /// Deliveries beyond the free ones that memory was taken for.
+    /// The number of deliveries beyond the allowance that are covered by the main budget.
     paid: usize,
-    /// What each consumer may have unsettled, where there was no memory for more.
+    /// The limit of unsettled deliveries per consumer, set if there was no memory for more.
     pub(crate) most: Option<NonZeroU16>,
-    /// Settled since it was looked last.
+    /// Deliveries settled since the last check.
     settled: usize,
-    /// How often it was looked and hardly any was.
+    /// The number of checks that found too few settled.
     looks: u32,
-    /// The same, while the client was held back.
+    /// Like `looks`, for checks while the broker blocked the client.
     looks_held_back: u32,
-    /// How often it was looked since any was settled, and others waited for memory of what is held.
+    /// The number of checks since the last settlement in which others waited for the memory of held-back deliveries.
     looks_without_room: u32,
 }
 
 impl Keeping {
-    /// What it may have unsettled without memory of the budget, as one of so many channels.
+    /// Returns the channel's allowance: how many deliveries it may have unsettled outside the main budget, with
+    /// `channels` channels open.
     fn free(&self, channels: usize) -> usize {
         most_free(channels).min(self.apart.max(FEW))
     }
 
-    /// Has more than so many be free, where they may be and there is memory for them; gives how many are.
+    /// Raises the allowance above `deliveries`, if the limit and `memory` permit. Returns the allowance.
     fn set_apart(&mut self, deliveries: usize, channels: usize, memory: &Memory) -> usize {
         let wanted = (deliveries + 1).next_power_of_two().min(most_free(channels));
         if wanted > self.free(channels) {
@@ -80,13 +84,14 @@ impl Keeping {
         self.paid > 0 || self.most.is_some()
     }
 
-    /// Whether the client may be sent so many. As many again as are free may have been on their way when its consumers were
-    /// limited. That limit is no bound: it is of each consumer, and those of logs keep the one that they began with.
+    /// Whether the client may have `unsettled` deliveries. A second allowance's worth may have been in flight when its
+    /// consumers were limited. That limit alone is not a bound: it is per consumer, and log consumers keep their
+    /// initial one.
     pub(crate) fn allows(&self, unsettled: usize) -> bool {
         self.most.is_none_or(|most| unsettled <= self.paid + 2 * usize::from(most.get()))
     }
 
-    /// Counts a look, and gives why the client is let go, where it is.
+    /// Counts one progress check. Returns an error if the client must be disconnected.
     fn look(&mut self, unsettled: usize, is_short: bool, is_held_back: bool) -> Result<(), Exception> {
         let (least, most_looks) =
             if unsettled > SOME { (unsettled.div_ceil(PARTS), LOOKS) } else { (unsettled.min(1), LOOKS_WITH_SOME) };
@@ -108,7 +113,7 @@ impl Keeping {
         Err(Exception::new(Code::ConnectionForced, sentence))
     }
 
-    /// Counts a look at what is held, and gives why the client is let go, where it is.
+    /// Counts one check of the held-back deliveries. Returns an error if the client must be disconnected.
     fn look_at_held(&mut self, is_waited_for: bool) -> Result<(), Exception> {
         self.looks_without_room = if is_waited_for { self.looks_without_room + 1 } else { 0 };
         if self.looks_without_room <= LOOKS_WITHOUT_ROOM {
@@ -119,14 +124,13 @@ impl Keeping {
         Err(Exception::new(Code::ConnectionForced, sentence))
     }
 
-    /// Gives back the memory.
+    /// Releases the memory reserved from the main budget.
     pub(crate) fn give_back(&mut self, memory: &mut Share) {
         memory.give_back(std::mem::take(&mut self.paid) as u64 * BYTES);
     }
 }
 
-/// Tells the session what the consumers of a channel may have unsettled, where that has changed. Of those that are paused it
-/// is told when they are resumed.
+/// Passes the changed limits of a channel's consumers to the session. Paused consumers get theirs when they resume.
 pub(crate) fn limit_consumers(channel: &Channel, session: &impl Session) {
     if channel.is_paused {
         return;
@@ -137,13 +141,13 @@ pub(crate) fn limit_consumers(channel: &Channel, session: &impl Session) {
     }
 }
 
-/// What each of so many channels may have unsettled without memory of the budget, at most.
+/// Returns the maximum allowance per channel, with `channels` channels open.
 fn most_free(channels: usize) -> usize {
     (SHARED >> channels.next_power_of_two().ilog2()).clamp(1, SOME)
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// So many deliveries are about to be put to what a channel's client has to settle.
+    /// Accounts for `coming` deliveries that are about to become unsettled on channel `number`.
     pub(crate) fn keep(&mut self, number: u16, coming: usize) {
         let count = self.channels.count();
         let Some(channel) = self.channels.get(number) else { return };
@@ -157,7 +161,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// A channel was opened. Where less is free for each by that, this holds for what the others keep already, too.
+    /// Call after a channel was opened. If that lowers the allowance per channel, applies it to the other channels'
+    /// existing deliveries too.
     pub(crate) fn share_anew(&mut self) {
         let count = self.channels.count();
         let (before, free) = (most_free(count.saturating_sub(1)), most_free(count));
@@ -171,7 +176,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Takes memory for what a channel keeps and for more. Its consumers are limited where there is none, and else no more.
+    /// Reserves memory for a channel's unsettled deliveries, plus headroom. Limits its consumers if that fails, and
+    /// lifts the limit otherwise.
     fn pay(&mut self, number: u16, coming: usize) {
         let (count, memory) = (self.channels.count(), &self.peer.memory);
         let Some(channel) = self.channels.get(number) else { return };
@@ -190,8 +196,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Refuses to get one more message that is to be settled, where there is no memory for it. That cannot wait: what the
-    /// client settles would wait behind it.
+    /// Refuses a `basic.get` that needs an acknowledgement if there is no memory for it. The get cannot wait, because
+    /// the client's settlements would queue behind it.
     pub(crate) fn may_get(&mut self, number: u16) -> Result<(), Exception> {
         if self.channel(number)?.keeping.most.is_some() {
             self.pay(number, 1);
@@ -205,7 +211,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         Err(Exception::new(Code::ResourceError, sentence))
     }
 
-    /// So many deliveries of a channel were settled.
+    /// Updates the accounting after `deliveries` deliveries were settled on channel `number`.
     pub(crate) fn settled(&mut self, number: u16, deliveries: usize) {
         let count = self.channels.count();
         let Some(channel) = self.channels.get(number) else { return };
@@ -222,18 +228,18 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 limit_consumers(channel, self.session);
             }
         } else if channel.keeping.paid > 2 * enough {
-            // By halves, as all that is left may be moved for it.
+            // Shrink by at least half, because shrinking may move all remaining entries.
             self.kept.give_back((channel.keeping.paid - enough) as u64 * BYTES);
             channel.keeping.paid = enough;
             channel.unsettled.shrink_to(enough + free);
         }
     }
 
-    /// Looks whether the client settles what it keeps.
+    /// Checks that the client is settling its deliveries.
     ///
     /// # Errors
     ///
-    /// It did not for long, and others wait for memory.
+    /// Fails if it has not for too long while others wait for memory.
     pub(crate) fn settles(&mut self) -> Result<(), Exception> {
         let is_short = self.peer.memory.is_short() || self.peer.memory.is_short_elsewhere();
         let is_deaf = self.is_deaf();
@@ -248,11 +254,11 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             let Some(channel) = channel else { continue };
             self.patience.keeps_many = true;
             channel.keeping.look(channel.unsettled.len(), is_short, is_deaf || channel.publishing)?;
-            // It may settle many at a time, and wait for more of them.
+            // The client may settle in batches, and be waiting for more deliveries.
             if channel.keeping.most.is_some() {
                 self.pay(number, 0);
             }
-            // What was held for a consumer goes back with it, though nothing is settled.
+            // A removed consumer's held-back deliveries are requeued without the client settling anything.
             self.settled(number, 0);
             self.deliver_held(number);
         }

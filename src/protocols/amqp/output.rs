@@ -1,4 +1,4 @@
-//! What is to be written to a client: small things in one buffer, large bodies beside it, not copied.
+//! The output buffer for a client. Small items are copied into one buffer; large bodies are referenced, not copied.
 
 use std::{collections::VecDeque, io::IoSlice};
 
@@ -10,41 +10,41 @@ use crate::{
     unread::LITTLE,
 };
 
-/// A piece of a body of at least so many bytes is not copied.
+/// A piece of a body with at least this many bytes is not copied.
 const SHARED_BYTES: usize = 4096;
-/// A buffer that grew above this is let go once it is empty.
+/// A buffer that grew above this size is freed once it is empty.
 const KEPT_BYTES: usize = 256 * 1024;
-/// One that did not grow above this is kept in any case.
+/// A buffer that never grew above this size is always kept.
 const SMALL_BYTES: usize = 4096;
-/// Slices of one write.
+/// The maximum number of slices in one vectored write.
 pub(crate) const SLICES: usize = 32;
 
 /// Frames in the order in which they are to be written.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    /// What comes before `tail`; never holds an empty one.
+    /// The chunks to write before `tail`. None of them is empty.
     ahead: VecDeque<Bytes>,
     ahead_bytes: usize,
     tail: BytesMut,
     fill: Fill,
-    /// The most that has waited since it was made anew.
+    /// The peak number of pending bytes since the last `renew`.
     peak: usize,
 }
 
-/// How much there is in a buffer before it is empty again.
+/// Tracks how full the buffer gets before it drains.
 #[derive(Debug, Default)]
 struct Fill {
-    /// This time.
+    /// The peak since it was last empty.
     now: usize,
-    /// About the most of the last few times.
+    /// The approximate peak of the last few cycles.
     lately: usize,
-    /// The most since the buffer was made.
+    /// The peak since the buffer was allocated.
     most: usize,
 }
 
 impl Fill {
-    /// The buffer is empty. Returns whether it is far larger than what is needed by now: most connections are idle most of the
-    /// time, also those that were busy once.
+    /// Records that the buffer has drained. Returns whether it is far larger than now needed: most connections are idle
+    /// most of the time, even those that were once busy.
     fn ends(&mut self) -> bool {
         self.lately = (self.lately / 2).max(self.now);
         self.most = self.most.max(self.now);
@@ -54,7 +54,7 @@ impl Fill {
 }
 
 impl Output {
-    /// Bytes that wait.
+    /// Returns the number of pending bytes.
     pub(crate) fn len(&self) -> usize {
         self.ahead_bytes + self.tail.len()
     }
@@ -102,7 +102,7 @@ impl Output {
         self.ahead.push_back(bytes);
     }
 
-    /// The first bytes to write, in at most so many slices; gives how many were filled.
+    /// Fills `slices` with the next bytes to write. Returns the number of slices filled.
     pub(crate) fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; SLICES]) -> usize {
         let mut count = 0;
         let all = self.ahead.iter().map(|bytes| &bytes[..]).chain(std::iter::once(&self.tail[..]));
@@ -113,7 +113,7 @@ impl Output {
         count
     }
 
-    /// So many bytes were written.
+    /// Consumes `count` bytes that were written.
     pub(crate) fn written(&mut self, count: usize) {
         self.peak = self.peak.max(self.len());
         self.advance(count);
@@ -122,20 +122,20 @@ impl Output {
         }
     }
 
-    /// The socket takes no more just now. Where little is left, that may stay for ever: nobody is let go for it.
+    /// Call when the socket is full. A small remainder may stay forever, because no client is disconnected for it.
     pub(crate) fn stalled(&mut self) {
         if self.peak > KEPT_BYTES && self.len() <= LITTLE {
             self.renew();
         }
     }
 
-    /// Whether little is left, or nothing, of more than is kept in any case.
+    /// Whether the buffer grew beyond the size that is always kept, and now holds little or nothing.
     pub(crate) fn may_have_spare_room(&self) -> bool {
         self.peak > SMALL_BYTES && self.len() <= LITTLE
     }
 
-    /// Moves what is left to a new buffer. Only that is counted, and it would keep a whole body, or the buffer that had it all,
-    /// for as long as the client likes.
+    /// Copies the remaining bytes into a new buffer. Only they are accounted for, but they would pin a whole body, or
+    /// the whole old buffer, for as long as the client likes.
     pub(crate) fn renew(&mut self) {
         let mut tail = BytesMut::with_capacity(self.len());
         for bytes in &self.ahead {

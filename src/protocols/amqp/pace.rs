@@ -1,4 +1,4 @@
-//! How fast work may be asked for that nothing else waits for.
+//! Rate-limits work that has no other backpressure.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -7,15 +7,16 @@ use std::{
 
 use tokio::time::Instant;
 
-/// So far work may be ahead of its pace before anybody waits.
+/// The allowed burst: how far work may run ahead of its rate before callers wait.
 const AHEAD: Duration = Duration::from_secs(1);
 
-/// When all that was asked for would be through, at the pace that it may have. Its clones are the same pace.
+/// A rate limiter. It stores when all requested work would be finished at the allowed rate. Clones share the same
+/// state.
 #[derive(Debug, Clone, Default)]
 pub struct Pace(Arc<Mutex<Option<Instant>>>);
 
 impl Pace {
-    /// Counts work that stands for so much time, and gives how long who asked for it is to wait. Who asks for none does not.
+    /// Charges `work`, expressed as time, and returns how long the caller must wait. Zero work never waits.
     pub(crate) fn count(&self, work: Duration) -> Duration {
         if work.is_zero() {
             return Duration::ZERO;

@@ -1,4 +1,4 @@
-//! How long a client may keep memory that others wait for: what it keeps has to move meanwhile.
+//! Progress checks: a client may hold memory that others wait for only while it makes progress.
 
 use std::{
     pin::Pin,
@@ -18,41 +18,41 @@ use crate::{
     unread::LITTLE,
 };
 
-/// How often it is looked whether it does.
+/// The interval between progress checks.
 const LOOK: Duration = Duration::from_secs(30);
-/// Bytes that have come by then at least, of what is not whole, and gone, of what waits.
+/// The minimum progress per interval, in bytes: received for an incomplete message, or written for pending output.
 const LEAST: u64 = 64 * 1024;
-/// So many times in a row less may have come where the client was not listened to, and not held back either: it can see to
-/// that itself, by what it asks and by what it does not take.
+/// The number of consecutive checks in which too little input is excused because reading was paused, though the broker
+/// did not block the client. A client can cause such pauses itself, by its requests or by not reading.
 const EXCUSES: u32 = 4;
 
-/// What there was when it was looked last.
+/// The state at the last progress check.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     next: Option<Pin<Box<Sleep>>>,
-    /// Bytes that had been written to the client, where much waited for it.
+    /// The total bytes written to the client by then, if much output was pending.
     written: Option<u64>,
-    /// The client was not listened to at all times since: what it did not send may be on its way.
+    /// Reading was paused at some point since, so missing input may already be on its way.
     pub(crate) was_deaf: bool,
-    /// How often in a row that was its excuse, while others waited.
+    /// The number of consecutive checks with that excuse while others waited for memory.
     excuses: u32,
-    /// It keeps many deliveries unsettled, or some may be held for it.
+    /// The client has many unsettled deliveries, or some may be held back for it.
     pub(crate) keeps_many: bool,
 }
 
-/// Why a client is let go that does not finish its messages.
+/// Returns the error that disconnects a client that does not finish its messages.
 pub(crate) fn unfinished() -> Exception {
     let sentence = "a message was begun and not finished in time, while memory is short; publish it again";
     Exception::new(Code::ConnectionForced, sentence)
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Whether the client keeps anything that others may wait for.
+    /// Whether the client holds memory that others may wait for.
     fn keeps_memory(&self) -> bool {
         self.wire.output.len() > LITTLE || self.incoming.taken() > 0 || self.patience.keeps_many
     }
 
-    /// Looks every so often whether what the client keeps moves. Ready where it does not, and others wait for memory.
+    /// Runs the periodic progress check. Returns `Ready` if the client has stalled while others wait for memory.
     pub(crate) fn poll_patience(&mut self, cx: &mut Context<'_>) -> Poll<Stop> {
         if self.patience.next.is_none() && !self.keeps_memory() {
             return Poll::Pending;
@@ -62,7 +62,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             if let Some(stop) = self.look() {
                 return Poll::Ready(stop);
             }
-            // What was held for want of memory may be there to be written now.
+            // Deliveries that were held back for lack of memory may now be ready to write.
             cx.waker().wake_by_ref();
             if !self.keeps_memory() {
                 return Poll::Pending;
@@ -73,7 +73,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         Poll::Pending
     }
 
-    /// Notes what there is by now, and gives why the client is let go, where it is.
+    /// Runs one progress check. Returns the reason to disconnect the client, if any.
     fn look(&mut self) -> Option<Stop> {
         let (takes, sends, settles) = (self.takes(), self.sends(), self.settles());
         let is_short = self.peer.memory.is_short();
@@ -86,20 +86,20 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Whether those who wait would gain by what the client has not taken. Windows are nothing to who waits for the budget, and
-    /// that may be for a full disk, which this client is about to empty.
+    /// Whether freeing the client's unread output would help those waiting for memory. Window memory does not help
+    /// those who wait for the main budget, and their wait may be due to a full disk that this client is about to empty.
     fn is_unread_in_the_way(&self) -> bool {
         self.peer.memory.is_process_short() || self.unread.is_of_budget(self.wire.output.len(), self.wire.written)
     }
 
-    /// Whether the client takes what it is sent.
+    /// Whether the client is reading its output.
     fn takes(&mut self) -> bool {
         let written = Some(self.wire.written).filter(|_| self.wire.output.len() > LITTLE);
         let before = std::mem::replace(&mut self.patience.written, written);
         before.zip(written).is_none_or(|(before, now)| now - before >= LEAST)
     }
 
-    /// Whether the client goes on with the messages that it has begun.
+    /// Whether the client makes progress on its incomplete messages.
     fn sends(&mut self) -> bool {
         let was_deaf = std::mem::take(&mut self.patience.was_deaf);
         let mut goes_on = self.came_of_frame().is_none_or(|came| came >= LEAST);

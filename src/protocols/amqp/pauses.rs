@@ -1,7 +1,8 @@
 //! The consumers of a channel are paused while its shared prefetch is used up.
 //!
-//! Leaders count for each consumer alone: they would go on handing out messages that wait here, where nobody else finds them,
-//! for as long as the client is busy. What has come already waits for room, or goes back by `stalls.rs`.
+//! Leaders track limits only per consumer. They would keep dispatching messages that then wait here, unavailable to
+//! other consumers, for as long as the client is busy. Deliveries that have already arrived are held back, or requeued
+//! by `stalls.rs`.
 
 use std::{collections::BTreeMap, pin::Pin, task::Context, time::Duration};
 
@@ -13,22 +14,22 @@ use tokio::{
 
 use crate::{connection::Connection, keeping::limit_consumers, methods::basic_qos::count_limits};
 
-/// Consumers that were resumed are not paused again for so long. So each queue has its turn, also one that has to read its
-/// message first, and a client that settles quickly costs leaders next to nothing.
+/// The minimum time before resumed consumers are paused again. So every queue gets a turn, even one that must read its
+/// message first, and a client that settles quickly costs leaders almost nothing.
 const RESUMED_FOR: Duration = Duration::from_secs(1);
-/// How often it is looked whose time that is over.
+/// How often to check for channels whose minimum time is over.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// The channels of a connection that are not to be paused yet.
+/// A connection's recently resumed channels, which must not be paused yet.
 #[derive(Debug, Default)]
 pub(crate) struct Resumed {
-    /// Until when, by number.
+    /// The earliest time for a pause, by channel number.
     until: BTreeMap<u16, Instant>,
     look: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Pauses the consumers of a channel that is full, and resumes those of one that is so no more.
+    /// Pauses a channel's consumers if its shared prefetch is used up, and resumes them once it is not.
     pub(crate) fn pause_or_resume(&mut self, number: u16) {
         let Some(channel) = self.channels.get(number) else { return };
         let (is_full, consumers) = (channel.is_full(), channel.consumers.len());
@@ -38,12 +39,12 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         if channel.is_paused {
             channel.is_paused = false;
             limit_consumers(channel, self.session);
-            // Leaders were told of each twice.
+            // Leaders were notified twice per consumer: to pause and to resume.
             let until = Instant::now() + RESUMED_FOR + count_limits(self, 2 * consumers);
             self.resumed.until.insert(number, until);
             return;
         }
-        // One alone is stopped by its own limit, unless something else has taken its room.
+        // A single consumer is stopped by its own limit, unless something else has used up the prefetch.
         if (consumers > 1 || !channel.held.is_empty()) && !self.resumed.until.contains_key(&number) {
             channel.is_paused = true;
             self.stalls.paused.insert(number);
@@ -53,7 +54,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Pauses channels that have become full since they were resumed, once it is time. Places are kept no longer than that.
+    /// Pauses channels that have filled up again, once their minimum time is over. Reserved positions in `held` expire
+    /// then too.
     pub(crate) fn poll_resumed(&mut self, cx: &mut Context<'_>) {
         while !self.resumed.until.is_empty() {
             let look = self.resumed.look.get_or_insert_with(|| Box::pin(sleep(LOOK)));
@@ -68,7 +70,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 self.resumed.until.remove(&number);
                 if self.channels.get(number).is_some_and(|channel| channel.held.give_up_places()) {
                     self.deliver_held(number);
-                    // What waited behind them is to be written.
+                    // Write the deliveries that waited behind the reserved positions.
                     cx.waker().wake_by_ref();
                 }
                 self.pause_or_resume(number);

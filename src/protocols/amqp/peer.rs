@@ -5,33 +5,33 @@ use std::{sync::Arc, time::Duration};
 use ferrymq_core::Memory;
 use tokio::sync::Semaphore;
 
-/// Who is at the other end, and what was agreed upon.
+/// The client's identity and the negotiated parameters.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) user: Arc<str>,
     pub(crate) virtual_host: String,
     pub(crate) frame_max: u32,
     pub(crate) channel_max: u16,
-    /// None where the client wants none.
+    /// `None` if the client has disabled heartbeats.
     pub(crate) heartbeat: Option<Duration>,
     /// The client understands `basic.cancel` from the broker.
     pub(crate) consumer_cancel_notify: bool,
     /// The client understands `connection.blocked`.
     pub(crate) blocked: bool,
-    /// What there is for clients of its address.
+    /// The part of the main budget for the client's address.
     pub(crate) memory: Memory,
-    /// And for their consumers.
+    /// The address's memory for consumers.
     pub(crate) memory_of_consumers: Memory,
-    /// And for their channels.
+    /// The address's memory for channels.
     pub(crate) memory_of_channels: Memory,
-    /// And for what these have unsettled beside the budget.
+    /// The address's memory for unsettled deliveries, outside the main budget.
     pub(crate) memory_of_deliveries: Memory,
-    /// And for what waits in their requests, and behind these.
+    /// The address's memory for pending requests and the frames queued behind them.
     pub(crate) memory_of_waiting: Memory,
-    /// And for more of that, where they have something to settle.
+    /// A reserve on top of `memory_of_waiting`, for connections with deliveries to settle.
     pub(crate) reserve_of_waiting: Memory,
-    /// And for their uncommitted messages.
+    /// The address's memory for uncommitted messages.
     pub(crate) memory_of_transactions: Memory,
-    /// The bytes that this connection has for uncommitted messages where that is used up.
+    /// This connection's own bytes for uncommitted messages, used when `memory_of_transactions` is exhausted.
     pub(crate) reserve_of_transactions: Arc<Semaphore>,
 }

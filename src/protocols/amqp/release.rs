@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{channel::Channel, connection::Connection, fault::Stop, unread::LITTLE, wire::Wire};
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Requeues what closed channels had, in the order of each queue: another consumer may wait for it.
+    /// Requeues the deliveries of closed channels in queue order, because another consumer may be waiting for them.
     ///
     /// A delivery counts against the delivery limit only if the socket has taken some of it, and not where the broker has
     /// forced the end or blocks the client: restarts, outages and a lack of memory must not use up that limit.
@@ -18,7 +18,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             back.extend(channel.unsettled.iter().map(|sent| (sent.id, sent.position < failed_before)));
             back.extend(channel.held.iter().map(|(_, delivery)| (delivery.id, false)));
         }
-        // Nothing goes back into a log.
+        // Log messages are never requeued.
         back.retain(|(id, _)| id.reader.is_none());
         back.sort_unstable();
         for (id, has_failed) in back {
@@ -26,17 +26,17 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Ends the use of the session, and requeues what the client did not settle. Deliveries in flight go back when the session
-    /// is dropped. Returns the socket, with the memory of what is still to be written, where there is any.
+    /// Stops using the session, and requeues what the client did not settle. Deliveries in flight are requeued when the
+    /// session is dropped. Returns the socket and, if memory is available, a reservation for the unwritten output.
     pub(crate) fn release(mut self, stop: &Stop) -> (Wire<T>, Option<Share>) {
         let channels = self.channels.take_open();
         if channels.iter().any(|channel| channel.kept() > 0) {
-            // They would get again what goes back.
+            // Pause the consumers, or they would get the requeued messages again.
             channels.iter().flat_map(|channel| channel.consumers.keys()).for_each(|id| self.session.pause(*id));
         }
         let is_forced = match stop {
             Stop::Exception(exception) => exception.code.is_caused_by_broker(),
-            // Acknowledgements may be among what was dropped.
+            // The dropped frames may include acknowledgements.
             Stop::CutShort => true,
             // The broker needs the memory.
             Stop::Stuck => true,

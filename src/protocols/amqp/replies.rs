@@ -1,7 +1,8 @@
 //! Direct reply-to: RabbitMQ's extension for answers without a queue.
 //!
-//! A client consumes the pseudo-queue `amq.rabbitmq.reply-to`, and names it as `reply-to` of its requests. The channel's
-//! address replaces that name. Replies arrive at most once: they are dropped where the client does not read them.
+//! A client consumes the pseudo-queue `amq.rabbitmq.reply-to`, and names it as `reply-to` in its requests. The
+//! channel's address replaces that name. Replies arrive at most once: they are dropped if the client does not read
+//! them.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ pub(crate) struct ReplyConsumer {
     has_dropped: bool,
 }
 
-/// Returns the properties of a request with the address of its channel.
+/// Returns a request's properties with `reply-to` set to its channel's address.
 pub(crate) fn addressed(properties: &Bytes, address: Option<&RoutingKey>) -> Result<Bytes, Exception> {
     let address = address.ok_or_else(|| Exception::precondition("fast reply consumer does not exist"))?;
     let addressed = codec::with_reply_to(properties, address.as_str())?;

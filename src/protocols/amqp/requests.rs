@@ -1,4 +1,4 @@
-//! Requests of a connection that wait, at most one a channel, and their answers until these are followed up.
+//! A connection's pending requests (at most one per channel), and the answers that are not handled yet.
 
 use std::{
     collections::VecDeque,
@@ -9,15 +9,16 @@ use std::{
 
 use ferrymq_core::is_mostly_empty;
 
-/// Requests that room is kept for. Nothing counts it, and it would outlast the channels that had needed more.
+/// The capacity that the lists retain. It is not accounted for, and a larger one would outlast the channels that needed
+/// it.
 const ROOM: usize = 32;
 
-/// A request that waits.
+/// A pending request.
 type Request<'a, A> = Pin<Box<dyn Future<Output = A> + Send + 'a>>;
 
 /// Requests and answers, each with the number of its channel.
 pub(crate) struct Requests<'a, A> {
-    /// Those that may be given up have what stands for their answer then.
+    /// A request that may be abandoned carries the answer to use in that case.
     waiting: Vec<(u16, Request<'a, A>, Option<A>)>,
     answered: VecDeque<(u16, A)>,
 }
@@ -37,17 +38,17 @@ impl<'a, A> Requests<'a, A> {
         !self.waiting.is_empty()
     }
 
-    /// Whether one waits on such a channel.
+    /// Whether a request is pending on a channel for which `is_such` is true.
     pub(crate) fn waits_on(&self, is_such: impl Fn(u16) -> bool) -> bool {
         self.waiting.iter().any(|(number, ..)| is_such(*number))
     }
 
-    /// Whether one waits that may be given up.
+    /// Whether any pending request may be abandoned.
     pub(crate) fn can_give_up(&self) -> bool {
         self.waiting.iter().any(|(.., given_up)| given_up.is_some())
     }
 
-    /// Drops all such; they count as answered.
+    /// Drops all requests that may be abandoned. They count as answered.
     pub(crate) fn give_up(&mut self) {
         self.waiting.retain_mut(|(number, _, given_up)| {
             let Some(answer) = given_up.take() else { return true };
@@ -56,7 +57,7 @@ impl<'a, A> Requests<'a, A> {
         });
     }
 
-    /// Looks which were answered; gives whether any was just now.
+    /// Polls the pending requests. Returns whether any completed in this call.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let (mut at, before) = (0, self.answered.len());
         while let Some((number, request, _)) = self.waiting.get_mut(at) {

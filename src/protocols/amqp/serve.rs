@@ -1,4 +1,4 @@
-//! A connection from its socket to its end.
+//! The lifecycle of a connection, from the accepted socket to the close.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -19,11 +19,11 @@ use crate::{
     wire::Wire,
 };
 
-/// How long a client may take to let go after it was told to.
+/// How long a client may take to disconnect after it is asked to.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves one client until one of the two closes the connection, or `shutdown` becomes true: then the client is told,
-/// and let go. What goes wrong is logged here.
+/// Serves one client until either side closes the connection. If `shutdown` becomes true, the client is notified and
+/// disconnected. Errors are logged here.
 pub async fn serve<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     broker: B,
     socket: T,
@@ -34,8 +34,8 @@ pub async fn serve<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     serve_watched(broker, socket, |_| false, peer, settings, shutdown).await;
 }
 
-/// The same, where `has_gone` says of the socket whether its other end has gone, though there may be something left to read.
-/// A client is not read from while much waits behind what it asked: it would not be noticed otherwise that it went.
+/// Like `serve`, but `has_gone` detects that the client has disconnected even if unread input remains. Reading pauses
+/// while much is queued behind a client's requests, so a disconnect would otherwise go unnoticed.
 pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     broker: B,
     socket: T,
@@ -47,10 +47,10 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     let frame_max = settings.frame_max;
     let mut wire = Wire::new(socket, has_gone);
     let opened = {
-        // In a box, so that its memory is given back.
+        // Boxed, so that its memory is freed afterwards.
         let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings, &shutdown));
         let handshake = timeout(settings.handshake_timeout, handshake);
-        // Who is in the middle of it when the broker stops has time to come to where it is told so.
+        // On shutdown, a client in mid-handshake gets time to reach the step at which it is notified.
         let let_go = async {
             shutdown::begun(shutdown.clone()).await;
             shutdown::deadline().await;
@@ -70,8 +70,8 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
             let mut connection = Connection::new(&session, wire, opened.peer, settings, opened.events, shutdown);
             let stop = connection.serve().await;
             if matches!(stop, Stop::Exception(_)) {
-                // A program that pauses while it is blocked would stay so on its next connection. This is written together
-                // with `connection.close`, so that there is hardly time to publish between the two.
+                // An application that pauses while blocked would stay paused on its next connection. This is written
+                // together with `connection.close`, so there is hardly time to publish between the two.
                 connection.unblock();
             }
             // The session is dropped before the client is told that all is closed.
@@ -79,22 +79,22 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
         }
         Err(stop) => {
             is_logged = settings.failed_handshakes.is_news(peer.ip(), &reason(&stop));
-            // Strangers have small frames until they are gone: nothing else of them is waited for.
+            // Unauthenticated clients keep the small frame limit to the end: nothing larger is expected from them.
             ((wire, Some(settings.memory.share(Work::Reading))), stop, MINIMUM_FRAME_BYTES)
         }
     };
     if is_logged {
         log(peer, &stop);
     }
-    // Nobody is told why who left so much unread that there is no memory for it.
+    // A client gets no close reason if it left so much output unread that there is no memory for it.
     if let Some(_memory) = memory {
-        // Whoever does not listen any more must not keep the connection.
+        // An unresponsive client must not keep the connection open.
         let _ = timeout(CLOSE_TIMEOUT, close(&mut wire, stop, frame_max)).await;
     }
 }
 
 async fn close<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>, stop: Stop, frame_max: u32) -> Result<(), Stop> {
-    // Nothing is taken of the budget for a frame any more.
+    // From here on, frames reserve nothing from the budget.
     let left = wire.pass_over(frame_max);
     match stop {
         Stop::Exception(exception) => close_with(wire, exception, frame_max, left).await,
@@ -108,8 +108,8 @@ async fn close<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>, stop: Stop
     }
 }
 
-/// Tells the client what it did wrong, and waits until it knows: a socket that is closed while the client still sends
-/// would take the message with it. So many bytes are `left` of a frame that is passed over.
+/// Sends the exception and waits until the client has seen it: closing the socket while the client is still sending
+/// would lose the message. `left` is the number of bytes still to come of a frame that is being skipped.
 async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
     wire: &mut Wire<T>,
     exception: Exception,
@@ -131,11 +131,12 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
         }
         match wire.next_frame(frame_max) {
             Ok(Some(frame)) if (frame.kind, frame.channel) == (FrameKind::Method, 0) => {
-                // Nothing is decoded, and one close answered: a stranger could have much work done with few bytes.
+                // Decode nothing and answer only one close, or an unauthenticated client could cause much work with few
+                // bytes.
                 if frame.payload.starts_with(&ConnectionCloseOk::PREFIX) {
                     break;
                 }
-                // Both closed at a time.
+                // Both ends closed at the same time.
                 if frame.payload.starts_with(&ConnectionClose::PREFIX) && !is_answered {
                     is_answered = true;
                     wire.output.method(0, ConnectionCloseOk {});
@@ -149,7 +150,7 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
                     wire.read().await?;
                 }
             }
-            // No frames any more: thrown away until the client lets go.
+            // The framing is broken: discard input until the client disconnects.
             Err(_) => {
                 wire.input().clear();
                 wire.read().await?;
@@ -159,7 +160,7 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
     Ok(wire.shut_down().await?)
 }
 
-/// What tells one failed handshake from another.
+/// Returns the text that distinguishes one handshake failure from another.
 fn reason(stop: &Stop) -> String {
     match stop {
         Stop::Exception(exception) => exception.text(),

@@ -1,4 +1,4 @@
-//! What an operator may set of this protocol.
+//! The settings of the AMQP front end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,53 +11,54 @@ pub(crate) const FRAME_MAX: u32 = 131_072;
 /// [`Settings::max_message_bytes`] of a broker.
 pub(crate) const MAX_MESSAGE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// Limits and names that a connection is served by.
+/// The limits and names that apply to connections.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Bytes that a frame may have; a client may ask for less, not below 4096.
+    /// The maximum frame size in bytes. A client may ask for less, but not below 4096.
     pub frame_max: u32,
     /// The highest number that a channel may have.
     pub channel_max: u16,
-    /// How often each side says that it is there; a client may ask for another interval, or for none.
+    /// The heartbeat interval. A client may ask for another interval, or for none.
     pub heartbeat: Duration,
     /// How long a client may take from its first byte to its opened virtual host.
     pub handshake_timeout: Duration,
-    /// Bytes that the body of a message may have.
+    /// The maximum size of a message body, in bytes.
     pub max_message_bytes: u64,
-    /// The version of the broker that runs, for people to read. Clients are told the level of RabbitMQ that it behaves like
-    /// besides, and go by that.
+    /// The broker's own version, for humans. Clients are also sent the RabbitMQ version that it emulates, and act on
+    /// that one.
     pub version: String,
     /// The cluster that it belongs to.
     pub cluster_name: String,
-    /// What clients have under way; each address has a part of it.
+    /// The main budget, for what clients have in flight. Each address has a part of it.
     pub memory: Memory,
-    /// What consumers take by being there, with their filters; each address has a part of it. Apart from what is under way,
-    /// which is waited for: consumers stay for as long as their clients like.
+    /// The pool for the fixed overhead and filters of consumers. Each address has a part of it. It is separate from the
+    /// main budget, which clients wait on, because consumers stay for as long as their clients like.
     pub memory_of_consumers: Memory,
-    /// The same for channels, beyond a few a connection. Apart from that of consumers: it takes no permission to open one.
+    /// The pool for channels beyond the first few per connection. It is separate from the consumers' pool, because
+    /// opening a channel needs no permission.
     pub memory_of_channels: Memory,
-    /// The same for the first thousand deliveries that a channel has unsettled. Apart from what is under way: consumers go on
-    /// while that is short.
+    /// The pool for each channel's first thousand unsettled deliveries. It is separate from the main budget, so that
+    /// consumers continue while that is exhausted.
     pub memory_of_deliveries: Memory,
-    /// The same for what is read of a connection at a time, beyond a few KiB. Never waited for: who gets none reads less at a
-    /// time, and a large frame is among what is under way then.
+    /// The pool for input buffers beyond a few KiB. Nobody waits on it: a connection that gets nothing reads less at a
+    /// time, and its large frames use the main budget.
     pub memory_of_input: Memory,
-    /// The same for messages in one frame that wait to be published, and for what came behind requests that wait, beyond a few
-    /// KiB a connection. Who gets none is not read from until its request is answered, or there is some.
+    /// The pool for pending single-frame publishes and for frames queued behind pending requests, beyond a few KiB per
+    /// connection. A connection that gets nothing pauses reading until its request is answered or memory is available.
     pub memory_of_waiting: Memory,
-    /// More of that where it is used up, only for connections with deliveries to settle on a channel where no request waits:
-    /// their acknowledgements may be what ends the wait.
+    /// A reserve for when `memory_of_waiting` is exhausted. It is only for connections with deliveries to settle on a
+    /// channel without a pending request, because their acknowledgements may be what ends the wait.
     pub reserve_of_waiting: Memory,
-    /// What messages take until their transactions end; each address has a part of it. Nobody waits for it: the channel of a
-    /// transaction that gets none is closed.
+    /// The pool for messages in open transactions. Each address has a part of it. Nobody waits on it: if a transaction
+    /// gets no memory, its channel is closed.
     pub memory_of_transactions: Memory,
-    /// Of the changes of shared prefetches, over all connections.
+    /// Rate-limits changes of shared prefetches, over all connections.
     pub prefetch_pace: Pace,
-    /// Where its connections are counted.
+    /// The counters that connections update.
     pub counts: Arc<Counts>,
-    /// What was logged lately of connections that ended before they were open: anybody can make those, without end.
+    /// Rate-limits the logging of failed handshakes, because anybody can cause any number of them.
     pub failed_handshakes: Arc<Complaints>,
-    /// The same for logins that were refused. Apart, so that a scan of ports does not hide who guesses passwords.
+    /// Rate-limits the logging of refused logins. Separate, so that a port scan does not hide password guessing.
     pub refused_logins: Arc<Complaints>,
 }
 

@@ -1,7 +1,8 @@
-//! Graceful shutdown: what is under way with a client comes to its end before the client is let go.
+//! Graceful shutdown: a client's work in flight finishes before the client is disconnected.
 //!
-//! Nothing is delivered any more by then. The client settles what it holds, which would come again otherwise; and it is told
-//! to publish no more, where it understands that, so that every publish has its confirm before the connection closes.
+//! Deliveries have already stopped by then. The client settles what it holds, which would otherwise be redelivered. If
+//! it supports `connection.blocked`, it is asked to stop publishing, so that every publish is confirmed before the
+//! connection closes.
 
 use std::{pin::Pin, time::Duration};
 
@@ -19,38 +20,38 @@ use crate::{
     fault::{Exception, Stop},
 };
 
-/// The longest that a client is waited for.
+/// The maximum time to wait for a client.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A client that has nothing under way, and says nothing for so long, is let go.
+/// A client with nothing in flight is disconnected after being silent for this long.
 const QUIET: Duration = Duration::from_millis(20);
 
-/// Returns when the broker stops.
+/// Completes when the shutdown begins.
 pub(crate) async fn begun(mut shutdown: watch::Receiver<bool>) {
     if shutdown.wait_for(|stop| *stop).await.is_err() {
-        // Nobody is left to say so.
+        // The sender is gone, so no shutdown can be signalled.
         std::future::pending::<()>().await;
     }
 }
 
-/// When a client is let go, whatever it has under way.
+/// Returns the timer after which a client is disconnected, even with work in flight.
 pub(crate) fn deadline() -> Pin<Box<Sleep>> {
     Box::pin(sleep_until(Instant::now() + PATIENCE))
 }
 
-/// What a client is told that is let go.
+/// Returns the error that clients are disconnected with on shutdown.
 pub(crate) fn exception() -> Exception {
     Exception::forced("shutdown")
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Serves the client until it has nothing under way.
+    /// Serves the client until it has nothing in flight.
     pub(crate) async fn shut_down_gracefully(&mut self) -> Stop {
         let mut told = !self.peer.blocked;
         loop {
             if let Err(stop) = self.serve_frames().await {
                 return stop;
             }
-            // Not before: some clients send nothing once they are told, not even acknowledgements.
+            // Block only once all is settled: some clients send nothing while blocked, not even acknowledgements.
             if !told
                 && !self.any(|channel| channel.unsettled.len() > 0)
                 && self.any(|channel| channel.confirms.is_some())

@@ -1,5 +1,5 @@
-//! What a connection keeps for each channel number. The client chooses the numbers, and pays for channels that are open: so
-//! a high number has a slot only while it is in use.
+//! A connection's state per channel number. The client chooses the numbers but is charged only for open channels, so a
+//! high number has a slot only while it is in use.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,24 +9,24 @@ use crate::{
     confirms::Confirms,
 };
 
-/// Numbers below this are found by their index, and keep their slots.
+/// Numbers below this are indexed directly, and their slots are never freed.
 const LOW: usize = 32;
 
-/// What there is at one number.
+/// The state of one channel number.
 #[derive(Debug, Default)]
 pub(crate) struct Slot {
     pub(crate) state: ChannelState,
-    /// No less than the number of any confirmed publish of the channels that had this number before. Their confirms may still
-    /// come, and must not be taken for those of the channel that has it now.
+    /// An upper bound on the publish sequence numbers of earlier channels with this number. Their confirms may still
+    /// arrive, and must not be mistaken for those of the current channel.
     pub(crate) published_before: u64,
-    /// A request waits.
+    /// A request is pending.
     pub(crate) busy: bool,
-    /// What the client sent behind it.
+    /// The frames queued behind the pending request.
     pub(crate) behind: VecDeque<Frame>,
 }
 
 impl Slot {
-    /// Puts another thing here, and gives the channel that was there.
+    /// Sets the state. Returns the channel that was open, if any.
     pub(crate) fn put(&mut self, state: ChannelState) -> Option<Box<Channel>> {
         let ChannelState::Open(channel) = std::mem::replace(&mut self.state, state) else { return None };
         self.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
@@ -39,9 +39,10 @@ impl Slot {
 pub(crate) struct Slots {
     low: Vec<Slot>,
     high: BTreeMap<u16, Slot>,
-    /// A bit for each number that has no slot and is [`ChannelState::Closing`]: a client need never answer.
+    /// A bit for each number that has no slot and is [`ChannelState::Closing`], because a client might never answer the
+    /// close.
     closing: Vec<u8>,
-    /// The highest `published_before` of the slots that are gone.
+    /// The highest `published_before` of all freed slots.
     published_before: u64,
 }
 
@@ -67,7 +68,7 @@ impl Slots {
         self.closing.get(at).is_some_and(|bits| bits & bit != 0)
     }
 
-    /// The slot of a number, which is made where there is none.
+    /// Returns the slot for `number`, creating it if necessary.
     pub(crate) fn make(&mut self, number: u16) -> Option<&mut Slot> {
         let index = usize::from(number);
         if index < LOW {
@@ -86,7 +87,7 @@ impl Slots {
         Some(self.high.entry(number).or_insert_with(|| Slot { state, published_before, ..Slot::default() }))
     }
 
-    /// Lets go of the slot of a high number, where no channel is open and nothing waits.
+    /// Frees the slot of a high number, if its channel is not open and nothing is pending or queued.
     pub(crate) fn tidy(&mut self, number: u16) {
         let Some(slot) = self.high.get(&number) else { return };
         if matches!(slot.state, ChannelState::Open(_)) || slot.busy || !slot.behind.is_empty() {
@@ -108,13 +109,13 @@ impl Slots {
         (0..).take(self.low.len()).chain(self.high.keys().copied())
     }
 
-    /// All that there are, by number.
+    /// Returns all slots in number order.
     pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut Slot> {
         self.low.iter_mut().chain(self.high.values_mut())
     }
 }
 
-/// The byte of a number among those that are closing, and its bit there.
+/// Returns the byte index and bit mask of `number` in `closing`.
 fn bit_of(number: u16) -> (usize, u8) {
     (usize::from(number / 8), 1 << (number % 8))
 }

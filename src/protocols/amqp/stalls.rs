@@ -1,5 +1,5 @@
-//! What waits for room under a shared prefetch goes back to its queue, where the channel stays full and the queue has other
-//! consumers: see `docs/decisions/0047-what-waits-under-a-shared-prefetch.md`.
+//! Requeues deliveries that a shared prefetch holds back, if the channel stays full and the queue has other consumers:
+//! see `docs/decisions/0047-what-waits-under-a-shared-prefetch.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,14 +17,15 @@ use tokio::{
 
 use crate::connection::Connection;
 
-/// How often it is looked whether anything has left of what is held.
+/// How often to check whether any held-back delivery was sent.
 const LOOK: Duration = Duration::from_secs(5);
-/// So many looks in a row find that nothing has, before anything goes back.
+/// The number of consecutive checks without progress before deliveries are requeued.
 const LOOKS: u32 = 2;
-/// And so many where messages are ready in the queue. No consumer is idle then, and what goes back is marked as redelivered.
+/// Replaces `LOOKS` if the queue has ready messages. No consumer is idle then, and requeued messages are marked as
+/// redelivered.
 const LOOKS_WITH_BACKLOG: u32 = 12;
 
-/// The answer of a queue's leader, to come.
+/// A pending request to a queue's leader for its state.
 type Count<'a> = Pin<Box<dyn Future<Output = Result<QueueState, Refusal>> + Send + 'a>>;
 
 /// A queue whose messages wait on a channel that stays full.
@@ -36,20 +37,20 @@ struct Stalled {
     has_given_back: bool,
 }
 
-/// What a connection does about its channels that stay full.
+/// Tracks a connection's channels that stay full.
 #[derive(Default)]
 pub(crate) struct Stalls<'a> {
-    /// The numbers of channels that were paused, and may be so still.
+    /// The numbers of channels that were paused, and may still be.
     pub(crate) paused: BTreeSet<u16>,
     look: Option<Pin<Box<Sleep>>>,
-    /// What the last look found. The next one waits until all of these were counted.
+    /// The stalled queues found by the last check. The next check waits until all of them were queried.
     to_count: Vec<Stalled>,
-    /// One at a time, however many queues a client consumes.
+    /// The query in flight. There is only one at a time, however many queues a client consumes.
     counting: Option<(Stalled, Count<'a>)>,
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// Gives back what has waited for long, where others may take it.
+    /// Requeues deliveries that were held back for long, if other consumers can take them.
     pub(crate) fn poll_stalls(&mut self, cx: &mut Context<'_>) {
         while self.stalls.counting.is_none() {
             if let Some(stalled) = self.stalls.to_count.pop() {
@@ -72,10 +73,10 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         match state {
             state if stalled.has_given_back => self.on_back(&stalled, state.is_ok_and(|state| state.messages == 0)),
             Ok(state) => self.give_back_stalled(stalled, &state),
-            // The next look asks again.
+            // The next check retries.
             Err(_) => {}
         }
-        // There may be more to ask, or to write.
+        // There may be more queues to query, or output to write.
         cx.waker().wake_by_ref();
     }
 
@@ -92,18 +93,18 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
                 by_queue.entry(&consumer.queue).or_default().push(*id);
             }
             for (queue, consumers) in by_queue {
-                // What is read of a log is kept from nobody.
+                // Holding a log message back does not keep it from other consumers.
                 if consumers.iter().filter_map(|id| channel.held.first_of(*id)).any(|held| held.id.reader.is_none()) {
                     let queue = queue.clone();
                     self.stalls.to_count.push(Stalled { channel: number, queue, consumers, has_given_back: false });
                 }
             }
         }
-        // An earlier look may have found thousands.
+        // An earlier check may have found thousands.
         self.stalls.to_count.shrink_to_fit();
     }
 
-    /// Asks for the state of a queue. The answer comes once all has taken effect that was settled before.
+    /// Queries a queue's state. The answer arrives once all earlier settlements have taken effect.
     fn count_stalled(&mut self, stalled: Stalled) {
         self.settle_now();
         let (session, queue) = (self.session, stalled.queue.clone());
@@ -111,7 +112,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.stalls.counting = Some((stalled, count));
     }
 
-    /// Gives back all that is held of a queue, where it is time and other consumers are there.
+    /// Requeues all deliveries held back from a queue, if they have waited long enough and the queue has other
+    /// consumers.
     fn give_back_stalled(&mut self, stalled: Stalled, state: &QueueState) {
         let Some(channel) = self.channels.get(stalled.channel) else { return };
         let looks = if state.messages == 0 { LOOKS } else { LOOKS_WITH_BACKLOG };
@@ -132,8 +134,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.count_stalled(Stalled { has_given_back: true, ..stalled });
     }
 
-    /// What was given back is in its queue again, or its leader does not answer: its consumers may be resumed. Where others
-    /// have taken all of it, no turn is kept for them.
+    /// Lets the consumers resume once the requeue has taken effect, or the leader has failed to answer. If others have
+    /// taken all the messages, drops the consumers' reserved positions.
     fn on_back(&mut self, stalled: &Stalled, is_taken: bool) {
         let Some(channel) = self.channels.get(stalled.channel) else { return };
         for id in &stalled.consumers {

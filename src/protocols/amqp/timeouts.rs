@@ -1,7 +1,8 @@
 //! Consumer timeouts: deliveries that stay unsettled for too long go back to their queues.
 //!
-//! A delivery costs no look at the time or at the catalogue. A connection that has unsettled deliveries checks them about once
-//! a second, and a delivery's time starts at the first check after it. So a timeout is never early, and up to two checks late.
+//! A delivery reads neither the clock nor the catalogue. A connection with unsettled deliveries checks them about once
+//! a second, and a delivery's timeout starts at the first check after it. So a timeout is never early, and at most two
+//! checks late.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,16 +23,16 @@ use crate::{
     fault::Exception,
 };
 
-/// The next check comes a second later for each so many deliveries that the last one looked at.
+/// For every this many deliveries that a check scans, the next check is delayed by one more second.
 const DELIVERIES_A_SECOND: usize = 2048;
-/// The most seconds that this adds.
+/// The maximum added delay, in seconds.
 const LONGEST_PAUSE: usize = 59;
 
 /// The timer of a connection's checks.
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
     timer: Option<Pin<Box<Sleep>>>,
-    /// The time of the next check: the seconds that the timer will have run in all.
+    /// The time of the next check, as the total seconds that the timer will have run.
     next_check: u32,
 }
 
@@ -63,7 +64,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         }
         self.timeouts.check_in(1 + (unsettled / DELIVERIES_A_SECOND).min(LONGEST_PAUSE) as u32);
         for number in self.channels.with_unsettled() {
-            // The acknowledgement may have been sent, and wait for the broker.
+            // The client may have sent an acknowledgement that the broker has not processed yet.
             if !self.is_deaf() && !self.channels.is_busy(number) {
                 self.check_timeouts(number, now);
             }
@@ -77,7 +78,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         // A transaction must not commit its publishes without the acknowledgements that belong to them.
         let can_cancel = self.peer.consumer_cancel_notify && channel.transaction.is_none();
         let (mut of_queues, mut late, mut closing) = (BTreeMap::new(), BTreeSet::new(), None);
-        // A reader of a log keeps nothing from others.
+        // A log consumer withholds no messages from others.
         for sent in channel.unsettled.iter().filter(|sent| sent.since < now && sent.id.reader.is_none()) {
             let consumer = sent.consumer.and_then(|id| channel.consumers.get(&id));
             let of_queue = || *of_queues.entry(sent.id.queue).or_insert_with(|| self.session.consumer_timeout(sent.id));
@@ -99,7 +100,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         }
     }
 
-    /// Closes the channel, by way of a request that has failed.
+    /// Closes the channel by injecting a failed request.
     fn close_timed_out(&mut self, number: u16, timeout: Duration) {
         let ms = timeout.as_millis();
         let sentence = format!("delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} ms");
@@ -115,9 +116,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         let mut back = channel.unsettled.revoke(|consumer| late.contains(&consumer));
         let revoked = back.len();
         for consumer in late {
-            // The call detaches it, and nobody waits to hear whether its queue goes with it.
+            // The call itself detaches the consumer. Nobody needs to wait to learn whether its queue is deleted.
             drop(self.session.cancel(*consumer));
-            // Now, or these would take the room that has just become free.
+            // Remove its held-back deliveries now, or they would take the capacity that was just freed.
             back.extend(channel.held.take_of(*consumer).iter().map(|delivery| delivery.id));
             if let Some(consumer) = channel.consumers.get(consumer) {
                 let (user, queue) = (&self.peer.user, &consumer.queue);

@@ -1,8 +1,9 @@
 //! The publishes of a channel's open transaction. Its settlements are in `unsettled.rs`, its methods in `methods/tx_class.rs`.
 //!
-//! They have memory that is set apart, and nobody waits for it: only a commit frees it, which would not be read meanwhile.
-//! One transaction at a time may go beyond that memory, so a small broker can take the largest one too. It may stay open
-//! for as long as its client likes, so each connection has a reserve with which small transactions go on meanwhile.
+//! They use a separate memory pool, which nobody waits on: only a commit frees it, and the commit would not be read
+//! during the wait. One transaction at a time may exceed the pool, so that even a small broker accepts the largest one.
+//! It may stay open for as long as its client likes, so each connection has a reserve that keeps small transactions
+//! working meanwhile.
 
 use std::sync::Arc;
 
@@ -16,15 +17,15 @@ use crate::{
     settings::FRAME_MAX,
 };
 
-/// Bytes that the transactions of any connection may have, whatever others have.
+/// The bytes that every connection may use for transactions, regardless of others.
 pub(crate) const RESERVE: usize = 32 * 1024;
-/// The most bytes of the messages of a transaction, by [`Message::size`] and [`KEY_OVERHEAD`].
+/// The maximum total size of a transaction's messages, measured by [`Message::size`] and [`KEY_OVERHEAD`].
 const MOST_BYTES: usize = 16 * 1024 * 1024;
-/// The most publishes of a transaction.
+/// The maximum number of publishes in a transaction.
 const MOST_PUBLISHES: usize = 65_536;
-/// About what a message takes beyond its size.
+/// The approximate memory overhead per message.
 const MESSAGE_OVERHEAD: usize = 384;
-/// About what each key of `CC` and `BCC` takes beyond its size.
+/// The approximate memory overhead per `CC` or `BCC` key.
 const KEY_OVERHEAD: usize = 64;
 
 /// The memory of a transaction's messages.
@@ -52,7 +53,7 @@ impl TransactionMemory {
 pub(crate) struct OpenTransaction {
     /// The messages, each with the partition that it names.
     pub(crate) publishes: Vec<(Message, Option<u32>)>,
-    /// Those that are returned if they are unroutable, by their positions.
+    /// The messages to return if they are unroutable, with their positions in `publishes`.
     pub(crate) mandatory: Vec<(usize, Message)>,
     pub(crate) memory: TransactionMemory,
     bytes: usize,
@@ -83,7 +84,7 @@ impl OpenTransaction {
                 "no memory for more uncommitted messages; commit more often, or give the brokers more memory";
             return Err(Exception::new(Code::ResourceError, sentence));
         }
-        // What came in one frame would keep the whole input buffer, which is not counted.
+        // Data that arrived in one frame would pin the whole input buffer, which is not accounted for.
         message.properties.bytes = Bytes::copy_from_slice(&message.properties.bytes);
         if message.body.len() < FRAME_MAX as usize {
             message.body = Bytes::copy_from_slice(&message.body);

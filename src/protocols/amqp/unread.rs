@@ -1,9 +1,9 @@
-//! What waits for a client to take it, and whose memory that is.
+//! Memory accounting for output that the client has not read yet.
 //!
-//! Deliveries have that of their consumers' windows: a consumer gets no more before they are written. Answers and confirms,
-//! where they are more than a little, take some of the budget; where there is none, the client is not listened to. So do
-//! deliveries whose consumer has gone. These keep its window, too, until they are written: there may be nothing left of the
-//! budget, and they would be counted nowhere while the next consumer, of any connection, has that window.
+//! Deliveries are covered by their consumer's window: it gets no credit until they are written. Answers and confirms
+//! beyond a small allowance reserve from the main budget, and reading pauses if that fails. So do orphaned deliveries,
+//! whose consumer is gone. These also hold its window until they are written: the budget may be exhausted, and they
+//! would be counted nowhere while the next consumer, on any connection, reuses that window.
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -15,50 +15,51 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{channel::Room, connection::Connection};
 
-/// Bytes that may wait for any client.
+/// The bytes of pending output that every client is allowed.
 pub(crate) const LITTLE: usize = 128 * 1024;
-/// Where more than this waits beside deliveries, no requests are read, whatever memory there is. High, so that a client that
-/// publishes all before it reads its confirms gets far.
+/// If pending output other than deliveries exceeds this, no requests are read, regardless of memory. It is high, so
+/// that a client that publishes everything before reading its confirms gets far.
 const REQUESTS_MARK: usize = 8 * 1024 * 1024;
-/// Where more than this waits beside deliveries, direct replies are dropped: nothing can slow their senders down.
+/// If pending output other than deliveries exceeds this, direct replies are dropped, because their senders get no
+/// backpressure.
 const REPLIES_MARK: usize = 32 * 1024 * 1024;
-/// Batches that room is kept for: those of one window.
+/// The capacity that `batches` retains: enough for one window.
 const ROOM: usize = 1024;
 
-/// A consumer whose deliveries wait.
+/// A consumer with unwritten deliveries.
 #[derive(Debug, Default)]
 struct Owner {
-    /// Those of all its batches.
+    /// The total bytes of its batches.
     bytes: usize,
-    /// What was set apart for it, once it has gone.
+    /// The consumer's reservation, held here once the consumer is gone.
     room: Option<Arc<Room>>,
 }
 
-/// Deliveries of a consumer that wait together.
+/// A batch of one consumer's unwritten deliveries.
 #[derive(Debug)]
 struct Batch {
     consumer: ConsumerId,
     deliveries: u32,
     bytes: usize,
-    /// How many bytes will have been written to the client in all when these are.
+    /// The position in the output stream at which the batch ends.
     end: u64,
 }
 
-/// What waits for a client.
+/// Accounts for a client's pending output.
 #[derive(Debug)]
 pub(crate) struct Unread {
-    /// Deliveries for which their consumers get no others yet.
+    /// Deliveries whose credit has not been returned yet.
     batches: VecDeque<Batch>,
-    /// Whose they are. Thousands may go at a time, and none of them costs a look at the batches.
+    /// The consumers of the batches. Thousands may be removed at once, and no removal has to scan the batches.
     owners: BTreeMap<ConsumerId, Owner>,
     /// The bytes of all batches.
     delivered: usize,
-    /// Of these, the bytes whose consumers have gone.
+    /// The part of `delivered` whose consumers are gone.
     orphaned: usize,
-    /// How many bytes will have been written to the client in all when the last delivery of a log is. Up to then its consumer
-    /// has memory of the budget for it, which is not in `memory`.
+    /// The position in the output stream at which the last log delivery ends. Until that is written, its consumer holds
+    /// budget memory for it, which is not in `memory`.
     pub(crate) end_of_logs: u64,
-    /// The memory of what is not for a consumer that is there.
+    /// The reservation for output that does not belong to a live consumer.
     pub(crate) memory: Share,
 }
 
@@ -67,13 +68,14 @@ impl Unread {
         Self { batches: VecDeque::new(), owners: BTreeMap::new(), delivered: 0, orphaned: 0, end_of_logs: 0, memory }
     }
 
-    /// Of so many bytes that wait, those that are not for a consumer that is there.
+    /// Returns how many of the `all` pending bytes do not belong to a live consumer.
     fn beside_windows(&self, all: usize) -> usize {
         all.saturating_sub(self.delivered - self.orphaned)
     }
 
-    /// Whether the budget has a part in what waits, where so many bytes do and so many were written. One that needs some and
-    /// got none counts: it is not listened to, and keeps what its requests have.
+    /// Whether the pending output uses the main budget, with `all` bytes pending and `written` bytes written. Also true
+    /// if it needs a reservation and got none: reading is then paused, and the connection keeps the memory of its
+    /// requests.
     pub(crate) fn is_of_budget(&self, all: usize, written: u64) -> bool {
         self.memory.taken() > 0 || written < self.end_of_logs || self.beside_windows(all) > LITTLE
     }
@@ -84,7 +86,7 @@ impl Unread {
         self.batches.push_back(batch);
     }
 
-    /// A consumer has gone: what waits of its deliveries keeps its room. No more are written for it.
+    /// Marks `consumer` as gone. Its unwritten deliveries keep `room` alive, and no more are added for it.
     pub(crate) fn orphan(&mut self, consumer: ConsumerId, room: &Arc<Room>) {
         if let Some(owner) = self.owners.get_mut(&consumer) {
             owner.room = Some(Arc::clone(room));
@@ -92,7 +94,7 @@ impl Unread {
         }
     }
 
-    /// Forgets the batches that end within so many bytes, up to the first whose consumer is there, and gives that.
+    /// Removes batches that end within `written` bytes, up to the first one of a live consumer, and returns that one.
     fn pop(&mut self, written: u64) -> Option<Batch> {
         while self.batches.front()?.end <= written {
             let batch = self.batches.pop_front()?;
@@ -117,8 +119,8 @@ impl Unread {
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
-    /// So many deliveries of a consumer were put behind the bytes that waited `before`: it gets as many more once they are
-    /// written, but for a little.
+    /// Records that `deliveries` deliveries for `consumer` were appended to the `before` pending bytes. Their credit is
+    /// returned once all but `LITTLE` bytes are written.
     pub(crate) fn passed_on(&mut self, consumer: ConsumerId, deliveries: u32, before: usize) {
         let waits = self.wire.output.len();
         if waits <= LITTLE && self.unread.batches.is_empty() {
@@ -128,7 +130,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         self.unread.push(Batch { consumer, deliveries, bytes, end });
     }
 
-    /// Has consumers get more whose deliveries are written; gives whether there are any.
+    /// Returns credit to the consumers whose deliveries are written. The result is true if there were any.
     pub(crate) fn tell_passed_on(&mut self) -> bool {
         let (written, mut any) = (self.wire.written + LITTLE as u64, false);
         while let Some(batch) = self.unread.pop(written) {
@@ -138,15 +140,15 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         any
     }
 
-    /// What was put last has this memory until it is written.
+    /// Holds `memory` until the most recently appended output is written.
     pub(crate) fn keep_until_written(&mut self, memory: Option<Arc<Share>>) {
-        // Nobody else has it.
+        // This is the only reference.
         if let Some(memory) = memory.and_then(Arc::into_inner) {
             self.unread.memory.absorb(memory);
         }
     }
 
-    /// Returns whether a direct reply of so many bytes may be written, and keeps memory for it until it is.
+    /// Returns whether a direct reply of `bytes` bytes may be sent, and holds memory for it until it is written.
     pub(crate) fn admit_reply(&mut self, bytes: usize, memory: Option<Arc<Share>>) -> bool {
         let waits = self.unread.beside_windows(self.wire.output.len());
         if waits > REPLIES_MARK {
@@ -157,7 +159,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         missing == 0 || self.unread.memory.try_take(missing)
     }
 
-    /// Gives back the memory of what was written.
+    /// Releases the memory of output that was written.
     pub(crate) fn forget_written(&mut self) {
         let written = self.unread.memory.taken().saturating_sub(self.wire.output.len() as u64);
         if written > 0 {
@@ -165,7 +167,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    /// Whether the client takes too little of what it is sent for it to be listened to.
+    /// Whether the client has left so much output unread that reading from it must pause.
     pub(crate) fn is_flooded(&mut self) -> bool {
         let all = self.wire.output.len();
         let waits = self.unread.beside_windows(all);
@@ -173,7 +175,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             return false;
         }
         let missing = (waits as u64).saturating_sub(self.unread.memory.taken());
-        // Only memory bounds orphaned deliveries: one alone may be above the mark, and its client may write on before it reads.
+        // Only memory bounds orphaned deliveries: a single one may exceed the mark, and its client may keep writing
+        // before it reads.
         let answers = all.saturating_sub(self.unread.delivered);
         answers > REQUESTS_MARK || (missing > 0 && !self.unread.memory.try_take(missing))
     }

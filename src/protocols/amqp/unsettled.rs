@@ -1,14 +1,14 @@
-//! What a channel's client has not acknowledged yet.
+//! A channel's unsettled deliveries.
 
 use std::collections::VecDeque;
 
 use ferrymq_core::{ConsumerId, DeliveryId, Settlement};
 
-/// Settlements that a connection keeps room for: enough for all of a prefetch of a thousand, batch after batch. No more, as
-/// what it may hold at a time, each of thousands can hold in turn.
+/// The capacity that a connection retains for settlements: enough for repeated batches with a prefetch of a thousand.
+/// No more, because each of thousands of connections can reach its peak in turn.
 const ROOM: usize = 1024;
 
-/// What is settled on a connection, and not told to its session yet.
+/// A connection's batch of settlements that are not passed to the session yet.
 #[derive(Debug)]
 pub(crate) struct Settling {
     pub(crate) how: Settlement,
@@ -16,7 +16,7 @@ pub(crate) struct Settling {
 }
 
 impl Settling {
-    /// Tells all of it, where there is anything.
+    /// Flushes the batch to `settle`, unless it is empty.
     pub(crate) fn tell(&mut self, settle: impl FnOnce(&[DeliveryId], Settlement)) {
         if !self.ids.is_empty() {
             settle(&self.ids, self.how);
@@ -31,9 +31,9 @@ impl Settling {
 pub(crate) struct Sent {
     pub(crate) delivery_tag: u64,
     pub(crate) id: DeliveryId,
-    /// None where it was got, not delivered.
+    /// `None` for a `basic.get`.
     pub(crate) consumer: Option<ConsumerId>,
-    /// Where it begins among all bytes for the client.
+    /// Its start position in the output stream.
     pub(crate) position: u64,
     /// When its consumer timeout starts, by the clock of `timeouts.rs`.
     pub(crate) since: u32,
@@ -53,8 +53,8 @@ impl Entry {
 
 /// Deliveries by their tags, oldest first.
 ///
-/// One that is settled out of turn stays as a gap until it is the oldest, or until half are gaps: no settlement moves
-/// the others each time.
+/// A delivery settled out of order stays as a gap until it is the oldest, or until half the entries are gaps. This
+/// avoids shifting the others on every settlement.
 #[derive(Debug, Default)]
 pub(crate) struct Unsettled {
     entries: VecDeque<Entry>,
@@ -63,7 +63,7 @@ pub(crate) struct Unsettled {
     deferred: Vec<(Sent, Settlement)>,
     /// The number of settlements in a commit that is in flight.
     committing: usize,
-    /// The highest tag that a consumer timeout took back.
+    /// The highest tag revoked by a consumer timeout.
     revoked_up_to: u64,
     /// If the channel ends now, that does not count against the delivery limit.
     pub(crate) is_excused: bool,
@@ -83,7 +83,7 @@ impl Unsettled {
         self.entries.push_back(Entry { sent, settled: false });
     }
 
-    /// Takes out one delivery, or all up to it; tag 0 and `multiple` are all that there are.
+    /// Removes the delivery `tag`, or with `multiple` all up to it. Tag 0 with `multiple` means all deliveries.
     pub(crate) fn settle(&mut self, tag: u64, multiple: bool, ids: &mut Vec<DeliveryId>) -> Result<(), UnknownTag> {
         let mut add = |sent: Sent| ids.push(sent.id);
         match self.take(tag, multiple, &mut add) {
@@ -190,12 +190,12 @@ impl Unsettled {
         }
     }
 
-    /// Lets go of the room for more than so many.
+    /// Releases the capacity beyond `deliveries` entries.
     pub(crate) fn shrink_to(&mut self, deliveries: usize) {
         self.entries.shrink_to(deliveries);
     }
 
-    /// Returns all of them, except those of a commit in flight, which are the session's.
+    /// Returns all unsettled deliveries, except those of a commit in flight, which the session owns.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Sent> + '_ {
         self.deferred.iter().map(|(sent, _)| *sent).chain(self.entries.iter().filter_map(Entry::unsettled))
     }

@@ -1,4 +1,4 @@
-//! A client's socket, with what was read from it and what is to be written to it.
+//! A client's socket, with its input and output buffers.
 
 use std::{
     future::{Future, poll_fn},
@@ -21,20 +21,20 @@ use crate::{
     output::{Output, SLICES},
 };
 
-/// The least and the most that is made room for before a read.
+/// The minimum and maximum buffer space prepared for a read.
 const LEAST_READ: usize = 4096;
 const MOST_READ: usize = 256 * 1024;
-/// No more is read of a stranger of which so much has come. A handshake has three frames of 4 KiB at most.
+/// Reading from an unauthenticated client stops after this many bytes. A handshake has three frames of at most 4 KiB.
 const STRANGER_BYTES: usize = 64 * 1024;
-/// Who says nothing for so long gives back the memory that it was read with.
+/// The input buffer's memory is released when the client has been silent for this long.
 const IDLE: Duration = Duration::from_secs(5);
-/// For so long the output keeps room that it has needed once. A busy connection makes its buffer anew as often.
+/// How long the output buffer keeps spare capacity. A busy connection reallocates its buffer at this interval.
 const SPARE_FOR: Duration = Duration::from_secs(5);
-/// So many bytes that were read are kept as they are.
+/// Input of at least this size is kept without copying.
 const SHARED_BYTES: usize = 64 * 1024;
 
-/// What was read, to be kept while something is waited for: a few bytes would keep all that was read with them, which may be
-/// thousands of times as much.
+/// Returns `read` in a form that can be kept during a wait. A small slice is copied, or it would pin the whole input
+/// buffer, which may be thousands of times larger.
 pub(crate) fn kept(read: &Bytes) -> Bytes {
     if read.len() < SHARED_BYTES { Bytes::copy_from_slice(read) } else { read.clone() }
 }
@@ -43,29 +43,29 @@ pub(crate) fn kept(read: &Bytes) -> Bytes {
 #[derive(Debug)]
 pub(crate) struct Wire<T> {
     socket: T,
-    /// Whether the other end has gone, though there may be something left to read.
+    /// Detects that the client has disconnected, even if unread input remains.
     has_gone: fn(&T) -> bool,
     input: BytesMut,
-    /// How much to make room for: grows with a client that sends much, shrinks with one that does not.
+    /// The read size. It grows if the client sends much, and shrinks if not.
     room: usize,
-    /// The most room that there is memory for. A buffer has [`LEAST_READ`] more at most, for what was left of the last one,
-    /// unless it was made for a frame that has memory of the budget.
+    /// The largest read size that memory is reserved for. A buffer is at most [`LEAST_READ`] larger, for the leftover
+    /// of the previous one, unless it was allocated for a frame that has reserved from the main budget.
     paid: usize,
-    /// That memory, beyond the least; a stranger has none.
+    /// The reservation for `paid` beyond the minimum. `None` during the handshake.
     memory: Option<Share>,
-    /// Bytes that may still be read, while the client is a stranger.
+    /// The bytes that may still be read before the handshake is complete.
     allowance: Option<usize>,
-    /// When it is looked next whether the client is idle, where it has some.
+    /// The timer of the next idle check, while input memory is reserved.
     idle: Option<Pin<Box<Sleep>>>,
     pub(crate) output: Output,
-    /// When that lets go of its spare room, where it may have some.
+    /// When `output` releases its spare capacity, if it may have any.
     spare_until: Option<Pin<Box<Sleep>>>,
     unflushed: bool,
-    /// Why a write of an open connection has failed. What it has to write is thrown away after that.
+    /// Why a write on an open connection failed. All output is discarded after that.
     failure: Option<io::ErrorKind>,
-    /// Bytes that were written in all.
+    /// The total number of bytes written.
     pub(crate) written: u64,
-    /// The part of these that was thrown away because the socket is broken.
+    /// The part of `written` that was discarded because the socket is broken.
     discarded: u64,
     pub(crate) last_read: Instant,
     pub(crate) last_written: Instant,
@@ -94,13 +94,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
     }
 
-    /// The client is a stranger no more: as much is read of it at a time as it sends, where there is memory.
+    /// Lifts the handshake's limits. The read size now adapts to what the client sends, as far as `memory` allows.
     pub(crate) fn welcome(&mut self, memory: Share) {
         self.memory = Some(memory);
         self.allowance = None;
     }
 
-    /// Takes memory for so much room, where it has less; gives whether it has enough.
+    /// Grows the reservation to cover the read size `room`, if needed. Returns whether it is covered.
     fn pay(&mut self, room: usize) -> bool {
         let more = room.saturating_sub(self.paid);
         let is_paid = more == 0 || self.memory.as_mut().is_some_and(|memory| memory.try_take(more as u64));
@@ -110,7 +110,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         is_paid
     }
 
-    /// Lets go of the buffer, and of the memory for more than the room that there is by now.
+    /// Frees the input buffer, and releases the memory reserved beyond the current read size.
     fn shrink(&mut self) {
         self.renew(0);
         if let Some(memory) = &mut self.memory {
@@ -119,25 +119,25 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         self.paid = self.room;
     }
 
-    /// Moves what was read and not taken to a new buffer of so many bytes, or of as many as it has.
+    /// Moves the unconsumed input to a new buffer of `bytes` bytes, or larger if the input needs it.
     pub(crate) fn renew(&mut self, bytes: usize) {
         let mut input = BytesMut::with_capacity(bytes.max(self.input.len()));
         input.extend_from_slice(&self.input);
         self.input = input;
     }
 
-    /// Bytes of the frame that has begun, where it is larger than a buffer that there is memory for.
+    /// Returns the size of the partly received frame, if it exceeds the buffer size that memory is reserved for.
     pub(crate) fn unpaid_frame(&self) -> Option<usize> {
         codec::announced_bytes(&self.input).filter(|bytes| *bytes > self.paid + LEAST_READ)
     }
 
-    /// Takes memory for a frame of so many bytes; gives whether there is some.
+    /// Reserves memory for a frame of `frame` bytes. Returns whether that succeeded.
     pub(crate) fn set_apart_for(&mut self, frame: usize) -> bool {
         self.pay(frame.saturating_sub(LEAST_READ))
     }
 
-    /// Throws away what came of a frame that there is no memory for, and the buffer of one that was handled. Returns how many
-    /// bytes of it are still to come.
+    /// Discards the received part of a frame that has no memory reserved, and frees the buffer of a frame that was
+    /// handled. Returns how many bytes of the discarded frame are still to come.
     pub(crate) fn pass_over(&mut self, frame_max: u32) -> usize {
         let most = frame_max.saturating_add(OVERHEAD_BYTES) as usize;
         let bytes = self.unpaid_frame().filter(|bytes| *bytes <= most).unwrap_or(0);
@@ -149,41 +149,42 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         bytes - came
     }
 
-    /// The next frame, where it is there as a whole.
+    /// Returns the next frame, if it has arrived completely.
     pub(crate) fn next_frame(&mut self, frame_max: u32) -> Result<Option<Frame>, FrameError> {
         codec::take_frame(&mut self.input, frame_max)
     }
 
-    /// What was read and not taken yet.
+    /// Returns the unconsumed input.
     pub(crate) fn input(&mut self) -> &mut BytesMut {
         &mut self.input
     }
 
-    /// Whether the client has gone, as far as that can be told without reading all that it sent.
+    /// Whether the client has disconnected, as far as is detectable without reading all its input.
     pub(crate) fn has_gone(&self) -> bool {
         self.is_broken() || (self.has_gone)(&self.socket)
     }
 
-    /// Whether the client gets nothing any more.
+    /// Whether a write has failed, so that the client receives nothing more.
     pub(crate) fn is_broken(&self) -> bool {
         self.failure.is_some()
     }
 
-    /// Reads once. Nothing read is [`Stop::Gone`]. Never ready for a stranger that has sent all that it may.
+    /// Reads once. The end of the stream is [`Stop::Gone`]. Stays pending forever once an unauthenticated client has
+    /// used up its allowance.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stop>> {
-        // It goes when its time is up, like a silent one. Not at once: a socket that is closed while the client still sends
-        // would take with it why that was refused.
+        // Let the client time out like a silent one. Closing the socket while it is still sending would lose the reason
+        // for its refusal.
         if self.allowance == Some(0) {
             return Poll::Pending;
         }
-        // Much came once, and little by now: most connections are idle most of the time.
+        // Traffic was high once and is low now. Most connections are idle most of the time.
         if self.paid > self.room * 4 && self.input.is_empty() {
             self.shrink();
         }
-        // A new buffer is made only when little is left of the old one: what was cut out of it may live on, and would
-        // otherwise cost a whole buffer a message.
+        // Allocate a new buffer only when the old one is nearly full. Slices of it may live on, which would otherwise
+        // cost a whole buffer per message.
         if self.input.capacity() - self.input.len() < (self.room / 4).max(LEAST_READ / 2) {
-            // Not by `reserve`, which may make it several times as large.
+            // Avoid `reserve`, which may allocate several times as much.
             let len = self.input.len();
             let bytes = (len + self.room.max(len)).min(self.paid + LEAST_READ);
             if bytes > self.input.capacity() && !self.input.try_reclaim(bytes - len) {
@@ -192,7 +193,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
         let spare = self.input.capacity() - self.input.len();
         let read = pin!(self.socket.read_buf(&mut self.input)).poll(cx);
-        // Thousands that say nothing would keep a buffer each.
+        // Thousands of idle connections would otherwise keep a buffer each.
         if read.is_pending() && self.room == LEAST_READ && self.input.is_empty() {
             self.input = BytesMut::new();
         }
@@ -201,7 +202,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
         let count = ready!(read)?;
         if count == 0 {
-            // The system tells an error only once.
+            // The OS reports a socket error only once.
             return Poll::Ready(Err(self.failure.map_or(Stop::Gone, |kind| Stop::Socket(kind.into()))));
         }
         self.allowance = self.allowance.map(|bytes| bytes.saturating_sub(count));
@@ -217,7 +218,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         Poll::Ready(Ok(()))
     }
 
-    /// Gives back the memory of a client that has said nothing for a while, unless it is in the middle of a large frame.
+    /// Releases the input memory of a client that has been silent for a while, unless it is in the middle of a large
+    /// frame.
     fn poll_idle(&mut self, cx: &mut Context<'_>) {
         let mut idle = self.idle.take().unwrap_or_else(|| Box::pin(sleep(IDLE)));
         while idle.as_mut().poll(cx).is_ready() {
@@ -231,8 +233,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         self.idle = Some(idle);
     }
 
-    /// Writes what the socket takes, and throws all away once that has failed: what the client sent before it went can still
-    /// be read. Returns whether it has failed just now.
+    /// Writes as much as the socket accepts. After a write failure it discards all output, so that what the client sent
+    /// before it disconnected can still be read. Returns whether the failure happened in this call.
     pub(crate) fn write_or_discard(&mut self, cx: &mut Context<'_>) -> bool {
         let was_broken = self.is_broken();
         if !was_broken {
@@ -245,12 +247,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         !was_broken
     }
 
-    /// Returns the number of bytes that the socket has taken.
+    /// Returns the number of bytes that the socket has accepted.
     pub(crate) fn sent(&self) -> u64 {
         self.written - self.discarded
     }
 
-    /// Returns where the next frame begins among all bytes for the client.
+    /// Returns the position of the next frame in the output stream.
     pub(crate) fn position(&self) -> u64 {
         self.written + self.output.len() as u64
     }
@@ -264,7 +266,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         written
     }
 
-    /// Nothing counts that room, and there may never be another write. Not at once: who reads on needs it again.
+    /// Releases the output's spare capacity, because it is not accounted for and there may never be another write. It
+    /// waits first, because a client that keeps reading needs the capacity again.
     fn poll_spare_room(&mut self, cx: &mut Context<'_>) {
         let until = self.spare_until.get_or_insert_with(|| Box::pin(sleep(SPARE_FOR)));
         if until.as_mut().poll(cx).is_ready() {
@@ -311,7 +314,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         poll_fn(|cx| self.poll_write(cx)).await
     }
 
-    /// The next frame, waited for.
+    /// Waits for the next frame.
     pub(crate) async fn read_frame(&mut self, frame_max: u32) -> Result<Frame, Stop> {
         loop {
             if let Some(frame) = self.next_frame(frame_max)? {
@@ -321,7 +324,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
     }
 
-    /// Says that nothing more will be written.
+    /// Shuts down the write half of the socket.
     pub(crate) async fn shut_down(&mut self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut self.socket).poll_shutdown(cx)).await
     }

@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Catalogue {
-    /// Applies a command, on every node alike.
+    /// Applies a command, identically on every node.
     pub fn apply(&mut self, command: Command) -> Answer {
         if let Command::Form { cluster_id, default_mirrors, nodes, users } = command {
             return self.form(cluster_id, default_mirrors, nodes, users);
@@ -27,7 +27,7 @@ impl Catalogue {
         if !self.is_formed() {
             return denied(Denied::Not { reason: "the cluster is not formed yet".into() });
         }
-        // Whatever comes of the command: a broker that does not know it does not get past it.
+        // Raise the level whatever the outcome: a broker that does not know the command cannot get past it.
         if self.level < LEVEL_OF_QUEUE_RULES && command.level() == LEVEL_OF_QUEUE_RULES {
             self.raise_level(LEVEL_OF_QUEUE_RULES);
         }
@@ -154,7 +154,7 @@ impl Catalogue {
         Answer::Gone { queues: self.remove_exclusive(|owner| owner.node == node && owner.run < run) }
     }
 
-    /// Removes the exclusive queues of these owners; gives their ids and shards.
+    /// Removes the exclusive queues whose owner matches `of`. Returns their ids and shards.
     pub(crate) fn remove_exclusive(&mut self, of: impl Fn(Owner) -> bool) -> Vec<(u64, u32)> {
         let left = self.exclusive_queues().filter(|(owner, _)| of(*owner));
         let left = left.filter_map(|(_, queue)| self.queue_by_id(queue));
@@ -231,7 +231,7 @@ impl Catalogue {
         }
     }
 
-    /// The queue of a binding, where queue and exchange are there.
+    /// Returns the queue of a binding, if both the queue and the exchange exist.
     pub(crate) fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Err(Box::new(no_virtual_host(host))) };
         let not_found = |kind, name: &str| Box::new(denied(Denied::NotFound { kind, name: name.to_owned() }));
@@ -256,7 +256,7 @@ pub(crate) fn no_virtual_host(host: &str) -> Answer {
     denied(Denied::NotFound { kind: KindName::VirtualHost, name: host.to_owned() })
 }
 
-/// What differs between an exchange that is wanted and the one that is there.
+/// Returns a denial if the `wanted` exchange differs from the `current` one.
 pub(crate) fn exchange_differs(name: &str, wanted: &ExchangeRecord, current: &ExchangeRecord) -> Option<Answer> {
     let differs = |argument: &str, received: &dyn ToString, current: &dyn ToString| {
         Some(denied(Denied::Inequivalent {
@@ -286,7 +286,7 @@ pub(crate) fn queue_differs(
     exclusive: Option<Owner>,
     current: &QueueRecord,
 ) -> Option<Answer> {
-    // Somebody else's, or one of all that somebody wants alone.
+    // The queue is exclusive to another session, or it is shared and is now declared as exclusive.
     if current.exclusive != exclusive {
         return Some(denied(Denied::Locked { name: name.to_owned() }));
     }

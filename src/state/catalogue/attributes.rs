@@ -16,7 +16,7 @@ use crate::{Catalogue, Policy, PolicyKind, policy::Object};
 const QUORUM_DELIVERY_LIMIT: i64 = 20;
 const QUORUM_CONSUMER_TIMEOUT: u64 = 30 * 60 * 1000;
 
-/// What a shard is to know of a queue. Of two configurations, the one with the higher revision holds.
+/// A queue's configuration for its shard. Of two configurations, the one with the higher revision wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Configuration {
     /// It rises whenever the attributes may have changed, and is never 0.
@@ -32,7 +32,7 @@ pub struct RevisionCursor {
     last_queue: u64,
 }
 
-/// What was declared of a queue. It stays while the queue does, so that its revision never goes back.
+/// A queue's declared attributes. They are kept as long as the queue exists, so that its revision never decreases.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct QueueRules {
     revision: u64,
@@ -66,7 +66,7 @@ impl QueueRules {
 
 type ByQueue = HashMap<QueueId, Option<Arc<Configuration>>>;
 
-/// The configurations that were derived and still hold.
+/// A cache of the derived configurations that are still valid.
 #[derive(Default)]
 pub(crate) struct Configurations(Mutex<ByQueue>);
 
@@ -77,14 +77,14 @@ impl Configurations {
 }
 
 impl Catalogue {
-    /// Returns false where no queue has attributes. It looks nothing up.
+    /// Returns false if no queue has attributes. It performs no lookup.
     #[inline]
     pub fn may_have_attributes(&self) -> bool {
         !self.extensions.queues.is_empty() || !self.extensions.policies.is_empty()
     }
 
-    /// Returns a queue's effective attributes. Returns none for a log, for an internal queue, and where nothing could ever have
-    /// given it any. The first call after a change matches the policies; later ones are one lookup.
+    /// Returns a queue's effective attributes. Returns `None` for a log, for an internal queue, and if nothing could
+    /// ever have given it any. The first call after a change matches the policies; later ones are one lookup.
     pub fn configuration(&self, queue: QueueId) -> Option<Arc<Configuration>> {
         if !self.may_have_attributes() {
             return None;
@@ -101,8 +101,9 @@ impl Catalogue {
         derived
     }
 
-    /// Returns what to send to a shard that holds this revision and these attributes of a queue, if anything. A queue that was
-    /// never configured has revision 0. Ask again whenever the shard takes a configuration: it may have been a late one.
+    /// Returns the configuration, if any, to send to a shard that has `revision` and `held` for a queue. A queue that
+    /// was never configured has revision 0. Call this again whenever the shard applies a configuration, which may have
+    /// been stale.
     pub fn correction(&self, queue: QueueId, revision: u64, held: &QueueAttributes) -> Option<Configuration> {
         let (wanted, none) = (self.configuration(queue), QueueAttributes::default());
         let (wanted_revision, attributes) = wanted.as_ref().map_or((0, &none), |it| (it.revision, &it.attributes));
@@ -115,8 +116,8 @@ impl Catalogue {
         Some(Configuration { revision, attributes: attributes.clone() })
     }
 
-    /// Returns the queues of a shard whose attributes may have changed since the cursor, and moves that on. It matches no pattern,
-    /// and returns at once where nothing has changed.
+    /// Returns the queues of a shard whose attributes may have changed since `cursor`, and advances it. It matches no
+    /// pattern, and returns at once if nothing has changed.
     pub fn reconfigured_in(&self, shard: u32, cursor: &mut RevisionCursor) -> Vec<QueueId> {
         let now = RevisionCursor { revision: self.revision(), last_queue: self.records.next_queue };
         let before = std::mem::replace(cursor, now);
@@ -144,8 +145,8 @@ impl Catalogue {
         self.extensions.policies.get(host)?.applying(kind, Object::Queue(queue_type), name)
     }
 
-    /// The numbers of queues are part of it, as a restore or a recovery skips many of those, even below level 9. So it is above
-    /// every revision that a shard can hold.
+    /// The revision includes the queue counter, because a restore or a recovery skips many queue numbers, even below
+    /// level 9. So it is above every revision that a shard can hold.
     fn revision(&self) -> u64 {
         self.records.next_queue.saturating_add(self.extensions.changes)
     }

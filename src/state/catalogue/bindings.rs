@@ -20,7 +20,7 @@ pub enum Destination {
     Exchange(String),
 }
 
-/// A binding of any kind. One of a queue without arguments is kept as a [`BindingRecord`].
+/// A binding of any kind. A queue binding without arguments is stored as a [`BindingRecord`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ExtendedBinding {
     /// The exchange that messages come from.
@@ -81,8 +81,8 @@ impl ExtendedBinding {
 }
 
 impl Catalogue {
-    /// Returns the command of the lowest level that makes a binding, or removes it where it is not wanted. Below level 9 this copy
-    /// decides whether arguments count, so it must be up to date where there are any.
+    /// Returns the lowest-level command that creates a binding, or removes it if `is_wanted` is false. Below level 9
+    /// this copy decides whether arguments count, so it must be up to date if there are any.
     pub fn binding_command(&self, host: &str, binding: ExtendedBinding, is_wanted: bool) -> Command {
         let virtual_host = host.to_owned();
         let binding = if self.level < LEVEL_OF_QUEUE_RULES { self.as_kept(host, &binding) } else { binding };
@@ -99,7 +99,7 @@ impl Catalogue {
         self.extensions.bindings.get(host).into_iter().flatten()
     }
 
-    /// Returns those of them that have this source.
+    /// Returns the extended bindings from `source`.
     pub fn extended_bindings_from(&self, host: &str, source: &str) -> impl Iterator<Item = &ExtendedBinding> {
         self.bindings_behind(host, source, Destination::Queue(String::new()))
     }
@@ -130,7 +130,7 @@ impl Catalogue {
         binding
     }
 
-    /// Returns the answer where a binding is as wanted already, or cannot be.
+    /// Returns the answer if the binding is already in the wanted state, or the change is denied.
     pub(crate) fn unless_extended_changes(
         &self,
         host: &str,
@@ -192,7 +192,7 @@ impl Catalogue {
         self.extensions.bindings.entry(host.to_owned()).or_default().insert(binding);
     }
 
-    /// Removes a binding that is there, while its destination still is.
+    /// Removes an existing binding. Its destination must still exist.
     pub(crate) fn remove_extended_binding(&mut self, host: &str, binding: &ExtendedBinding) {
         let Some(all) = self.extensions.bindings.get_mut(host) else { return };
         all.remove(binding);
@@ -226,7 +226,7 @@ impl Catalogue {
         sources
     }
 
-    /// Routes to the queues of a new shard, which were in another one.
+    /// Updates the routes to the queues that moved from shard `from` to the new shard `to`.
     pub(crate) fn move_extended_bindings(&self, from: u32, to: u32) {
         for (host, all) in &self.extensions.bindings {
             for binding in all {

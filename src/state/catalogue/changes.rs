@@ -1,4 +1,4 @@
-//! What the last entries of the catalogue have changed, so that a command can be told to have come late.
+//! Tracks what the catalogue's latest entries have changed, to detect stale commands.
 
 use std::{
     collections::VecDeque,
@@ -7,20 +7,21 @@ use std::{
 
 use super::Command;
 
-/// Changes that are remembered. Behind an entry before all of those, anything may have changed.
+/// How many changes are remembered. Anything may have changed since an entry that is older than all of them.
 const REMEMBERED: usize = 1024;
 
 /// What must not have changed since a command was decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
-    /// Who is a node, and who is being emptied.
+    /// The set of nodes, and which of them are draining.
     Nodes,
     /// One topic, user, policy, virtual host, exchange or binding, by a hash of its name.
     Declared(u64),
 }
 
 impl Subject {
-    /// What an administrative command declares or removes. Any other one may change the nodes; these can only end a drain.
+    /// Returns what an administrative command declares or removes. Any other command may change the nodes; these can
+    /// only end a drain.
     pub fn of(command: &Command) -> Self {
         let mut hasher = DefaultHasher::new();
         match command {
@@ -34,7 +35,7 @@ impl Subject {
                 ("user", &user.name).hash(&mut hasher)
             }
             Command::RemoveUser { name, .. } => ("user", name).hash(&mut hasher),
-            // There is one, whatever its name.
+            // There is only one default user, whatever its name.
             Command::PutUser { .. } | Command::KeepOnlyUser { .. } => "default user".hash(&mut hasher),
             Command::PutPolicy(it) => ("policy", &it.virtual_host, it.kind, &it.name).hash(&mut hasher),
             Command::DeletePolicy { virtual_host, kind, name } => {
@@ -49,7 +50,8 @@ impl Subject {
         Self::Declared(hasher.finish())
     }
 
-    /// The exchange or binding that a command removes. These have no numbers: it would remove one that was made anew as well.
+    /// Returns the exchange or binding that a command removes. These have no ids, so the command would also remove a
+    /// recreated one.
     pub fn removed_by(command: &Command) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
         match command {
@@ -64,17 +66,17 @@ impl Subject {
     }
 }
 
-/// The last changes, as one copy has applied them. They are not saved, and no command goes by them.
+/// The latest changes that this copy has applied. They are not saved, and no command's effect depends on them.
 #[derive(Default)]
 pub(crate) struct Changes {
-    /// All behind this entry are there. Not known of a snapshot until a command follows it.
+    /// All changes after this entry are recorded. After a snapshot, it is unknown until a command is applied.
     known_since: Option<u64>,
-    /// With their entries, the oldest first.
+    /// The changes with their entry indexes, oldest first.
     last: VecDeque<(u64, Subject)>,
 }
 
 impl Changes {
-    /// A command was applied at this entry, and has changed this or nothing.
+    /// Records that the command at `index` was applied, and what it changed, if anything.
     pub(crate) fn note(&mut self, index: u64, changed: Option<Subject>) {
         self.known_since.get_or_insert(index.saturating_sub(1));
         self.last.extend(changed.map(|subject| (index, subject)));
@@ -83,12 +85,12 @@ impl Changes {
         }
     }
 
-    /// Whether it is certain that something has not changed behind an entry.
+    /// Whether `subject` has certainly not changed after entry `index`.
     pub(crate) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
         self.known_since.is_some_and(|since| since <= index) && !self.has_changed_since(subject, index)
     }
 
-    /// Whether it is certain that it has.
+    /// Whether `subject` has certainly changed after entry `index`.
     pub(crate) fn has_changed_since(&self, subject: Subject, index: u64) -> bool {
         self.last.iter().rev().take_while(|(at, _)| *at > index).any(|(_, changed)| *changed == subject)
     }

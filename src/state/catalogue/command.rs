@@ -1,5 +1,5 @@
-//! How the catalogue changes, and what it answers. These are in logs, by position (postcard): variants are only ever added
-//! at the end.
+//! The catalogue's commands and answers. Logs encode them by position (postcard): variants are only ever added at the
+//! end.
 
 use std::collections::BTreeSet;
 
@@ -18,20 +18,20 @@ use super::{
 /// A change.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum Command {
-    /// The cluster begins, with these nodes numbered from 1. Once; later ones have no effect.
+    /// Forms the cluster, with `nodes` numbered from 1. Only the first such command has an effect.
     Form {
         /// The cluster's id.
         cluster_id: String,
-        /// Replicas of a queue that asks for no number.
+        /// The number of replicas for a queue that does not specify one.
         default_mirrors: u8,
         /// The nodes.
         nodes: Vec<NodeRecord>,
         /// The users, by name.
         users: Vec<(String, UserRecord)>,
     },
-    /// A node without data asks to be taken in. One of the same ordinal that was there before is replaced by it.
+    /// A node without data asks to join. It replaces an existing node with the same ordinal.
     AddNode(NodeRecord),
-    /// A node has started again: what belonged to its earlier runs is gone.
+    /// A node has restarted. Removes what its earlier runs owned.
     NodeStarted {
         /// The node's number.
         node: u64,
@@ -40,7 +40,7 @@ pub enum Command {
         /// The version that the node runs.
         version: String,
     },
-    /// A node that was replaced is in no group any more.
+    /// Forgets a replaced node that is no longer in any group.
     ForgetNode {
         /// The node's number.
         node: u64,
@@ -50,7 +50,7 @@ pub enum Command {
         /// The shard's number.
         shard: u32,
     },
-    /// An exchange is to be there.
+    /// Declares an exchange.
     DeclareExchange {
         /// The virtual host.
         virtual_host: String,
@@ -59,16 +59,16 @@ pub enum Command {
         /// The exchange.
         exchange: ExchangeRecord,
     },
-    /// An exchange and its bindings go.
+    /// Deletes an exchange and its bindings.
     DeleteExchange {
         /// The virtual host.
         virtual_host: String,
         /// Its name.
         name: String,
-        /// Refuse where it has bindings.
+        /// Refuse if it has bindings.
         if_unused: bool,
     },
-    /// A queue is to be there.
+    /// Declares a queue.
     DeclareQueue {
         /// The virtual host.
         virtual_host: String,
@@ -78,12 +78,12 @@ pub enum Command {
         durable: bool,
         /// It is deleted when its last consumer goes.
         auto_delete: bool,
-        /// The session that has it for itself.
+        /// The owning session, if the queue is exclusive.
         exclusive: Option<Owner>,
         /// Its replicas; the cluster's default where none is given.
         mirrors: Option<u8>,
     },
-    /// A queue and its bindings go. Where an id is given, only the queue of that id.
+    /// Deletes a queue and its bindings. If `id` is given, the queue must have that id.
     DeleteQueue {
         /// The virtual host.
         virtual_host: String,
@@ -92,36 +92,36 @@ pub enum Command {
         /// Its number.
         id: Option<u64>,
     },
-    /// A queue is bound.
+    /// Binds a queue.
     Bind {
         /// The virtual host.
         virtual_host: String,
         /// The binding.
         binding: BindingRecord,
     },
-    /// A queue is unbound.
+    /// Unbinds a queue.
     Unbind {
         /// The virtual host.
         virtual_host: String,
         /// The binding.
         binding: BindingRecord,
     },
-    /// A user that may do everything is made, or has a new password.
+    /// Creates a user that may do everything, or changes its password.
     PutUser {
         /// Its name.
         name: String,
         /// The user.
         user: UserRecord,
     },
-    /// A topic is to be there. Earlier versions let queues of its earlier declaration go by this, which they had found empty;
-    /// now each queue goes by `DeleteQueue`, once it is gone in its shard.
+    /// Declares a topic. Earlier versions also used this to delete queues of the previous declaration that they had
+    /// found empty. Now `DeleteQueue` removes each queue, once its shard has deleted it.
     DeclareTopic {
         /// The topic.
         topic: TopicSpec,
         /// Queues that were left out and may be deleted.
         empty: Vec<String>,
     },
-    /// A topic is nobody's from now on; or goes, with its exchange and what is left of its queues.
+    /// Leaves a topic without an owner, or deletes it with its exchange and its remaining queues.
     RemoveTopic {
         /// The virtual host.
         virtual_host: String,
@@ -132,7 +132,7 @@ pub enum Command {
         /// Delete it, instead of leaving it without an owner.
         delete: bool,
     },
-    /// A queue that is a log is to be there.
+    /// Declares a queue that is a log.
     DeclareLog {
         /// The virtual host.
         virtual_host: String,
@@ -143,7 +143,7 @@ pub enum Command {
         /// What the log keeps.
         retention: Retention,
     },
-    /// As `DeclareTopic`, of one that has partitions.
+    /// As `DeclareTopic`, for a topic with partitions.
     DeclareTopicWithLog {
         /// The topic.
         topic: TopicSpec,
@@ -152,26 +152,26 @@ pub enum Command {
         /// Its partitions.
         log: TopicLogSpec,
     },
-    /// A node is to be emptied, or is to have its share again.
+    /// Drains a node, or cancels the drain and gives it its share again.
     SetDraining {
         /// The ordinal of the node's pod.
         ordinal: u32,
-        /// Whether it is to be emptied.
+        /// Whether to drain it.
         draining: bool,
     },
-    /// A node that was emptied goes for good.
+    /// Permanently removes a drained node.
     RemoveNode {
         /// The ordinal of the node's pod.
         ordinal: u32,
     },
-    /// A user is to be there; with this password, where it is not to keep the one that it has.
+    /// Declares a user. Without `password_hash`, the user keeps its password.
     DeclareUser {
         /// The user.
         user: UserSpec,
         /// The hash of a new password.
         password_hash: Option<String>,
     },
-    /// A declared user goes, or is nobody's from now on.
+    /// Deletes a declared user, or leaves it without an owner.
     RemoveUser {
         /// Its name.
         name: String,
@@ -180,69 +180,73 @@ pub enum Command {
         /// Delete it, instead of leaving it without an owner.
         delete: bool,
     },
-    /// The cluster begins with what another one had. Once, as `Form`.
+    /// Forms the cluster from another cluster's data. Takes effect only once, like `Form`.
     FormRestored(Box<RestoredFormation>),
-    /// A shard has what it had in the other cluster.
+    /// A shard has been restored from the source cluster's data.
     ShardRestored {
         /// The shard's number.
         shard: u32,
     },
-    /// Why a shard does not have it yet, or what is left out of it; empty where there is no problem any more.
+    /// Records why a shard is not restored yet, or what is missing from it. An empty `problem` clears the record.
     RestoreProblem {
         /// The shard's number.
         shard: u32,
         /// The problem, as a sentence.
         problem: String,
     },
-    /// A node is there, and shards are spread by that.
+    /// Sets a node's zone, and spreads the shards accordingly.
     SetZone {
         /// The ordinal of the node's pod.
         ordinal: u32,
         /// The node's zone.
         zone: String,
     },
-    /// Of the users that may do everything only this one is left.
+    /// Removes the users that may do everything, except `name`.
     KeepOnlyUser {
         /// Its name.
         name: String,
     },
-    /// Nothing is left of a shard anywhere: another one takes its queues, which are empty then.
+    /// A shard has no replica left. A new shard takes over its queues, which are then empty.
     ShardLost {
         /// The shard's number.
         shard: u32,
     },
-    /// Too little is left of a shard for a majority: another one takes its queues, and begins with what this node has of them.
+    /// A shard has too few replicas left for a majority. A new shard takes over its queues, starting from the data on
+    /// node `left_on`.
     ShardGivenUp {
         /// The shard's number.
         shard: u32,
-        /// The node that has what is left.
+        /// The node that has the surviving data.
         left_on: u64,
     },
-    /// These nodes have been away for long while the cluster is restored, and nobody leads these shards: others take their places.
+    /// During a restore, the nodes in `away` have long been absent, and the shards in `anew` have no leader. Others
+    /// take their places.
     RestoreWithout {
         /// The nodes that are away.
         away: BTreeSet<u64>,
         /// The shards to make again.
         anew: BTreeSet<u32>,
     },
-    /// All nodes know what came with this level: see `level.rs`, where a new command says its own.
+    /// Raises the cluster to a level that all nodes support. See `level.rs`, where each new command states its level.
     RaiseLevel {
         /// The new level.
         to: u32,
     },
-    /// Most nodes are lost for good: the cluster goes on with these, and is called so by them.
+    /// Most nodes are permanently lost. The cluster continues with `nodes`, under the id `cluster_id`.
     GoOnWith {
         /// The cluster's id.
         cluster_id: String,
         /// The nodes.
         nodes: BTreeSet<u64>,
     },
-    /// A node is to be emptied, and shards without queues go that the others are too few for. Raises the cluster to its level.
+    /// Drains a node, and removes the shards without queues for which too few nodes would remain. Raises the cluster to
+    /// this command's level.
     DrainWithoutUnused {
         /// The ordinal of the node's pod.
         ordinal: u32,
     },
-    /// Bytes from `at` on of a catalogue that is too large for `FormRestored`, and has this digest. No effect once the cluster is formed.
+    /// A part, starting at offset `at`, of a catalogue that is too large for `FormRestored`. No effect once the cluster
+    /// is formed.
     RestoredPart {
         /// The digest of the whole catalogue.
         digest: String,
@@ -251,7 +255,8 @@ pub enum Command {
         /// The part.
         bytes: Vec<u8>,
     },
-    /// As `FormRestored`, with the catalogue that has come in parts, and has this digest and length, in the place of `saved`.
+    /// As `FormRestored`, but instead of `saved` it uses the catalogue that arrived in parts, which must match `digest`
+    /// and `length`.
     FormOfParts {
         /// The digest of the whole catalogue.
         digest: String,
@@ -260,12 +265,14 @@ pub enum Command {
         /// The new cluster.
         formation: Box<RestoredFormation>,
     },
-    /// No majority can come back of a shard that is not restored yet: it is made of the archive again. Raises the cluster to its level.
+    /// Recreates an unrestored shard from the archive, because it cannot regain a majority. Raises the cluster to this
+    /// command's level.
     RestoreAgain {
         /// The shard's number.
         shard: u32,
     },
-    /// The logs of a shard may lose their ends: they give no new message a number up to this one. Raises the cluster to its level.
+    /// Makes the logs of a shard number new messages above `upto`, because they may lose their tails. Raises the
+    /// cluster to this command's level.
     SkipOffsets {
         /// The shard's number.
         shard: u32,
@@ -357,7 +364,7 @@ impl Command {
     pub const NOTHING: Self = Self::ForgetNode { node: 0 };
 }
 
-/// What a change answered.
+/// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// Done.
@@ -367,7 +374,7 @@ pub enum Answer {
         /// Its number.
         id: u64,
     },
-    /// The queue is there.
+    /// The queue exists.
     Queue {
         /// Its number.
         id: u64,
@@ -388,14 +395,14 @@ pub enum Answer {
 /// Why a change was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denied {
-    /// It is not there.
+    /// The object does not exist.
     NotFound {
         /// What kind of thing it is.
         kind: KindName,
         /// Its name.
         name: String,
     },
-    /// It is there, and is something else.
+    /// The object exists with different properties.
     Inequivalent {
         /// What kind of thing it is.
         kind: KindName,
@@ -408,7 +415,7 @@ pub enum Denied {
         /// The value that it has.
         current: String,
     },
-    /// Another session has it for itself.
+    /// The queue is exclusive to another session.
     Locked {
         /// Its name.
         name: String,
@@ -425,7 +432,7 @@ pub enum Denied {
         /// The owner's name.
         owner: String,
     },
-    /// It was there before, and the owner did not want it then.
+    /// The object already exists, and the owner did not ask to adopt it.
     NotAdopted {
         /// What kind of thing it is.
         kind: KindName,
@@ -449,8 +456,8 @@ pub enum Denied {
         /// Its name.
         name: String,
     },
-    /// The nodes, or what is declared, have changed since whoever asked looked. Said by the leader, and only to who told it how far it
-    /// had seen.
+    /// The nodes or the declarations have changed since the proposer read them. Only the leader answers this, and only
+    /// to a proposer that stated how far it had read.
     Overtaken,
     /// As `Inequivalent`, but the values are worded and quoted already, as one may be absent.
     InequivalentArgument {
@@ -465,14 +472,14 @@ pub enum Denied {
         /// What it has.
         current: String,
     },
-    /// It is invalid or beyond a limit. To try again does not help.
+    /// The request is invalid or exceeds a limit. Retrying does not help.
     Precondition {
         /// Why, as a sentence.
         reason: String,
     },
 }
 
-/// What kind of thing a refusal speaks of.
+/// The kind of object that a refusal refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KindName {
     /// A virtual host.

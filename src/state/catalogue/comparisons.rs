@@ -1,6 +1,6 @@
-//! What was found when topics were compared with what there is. A topic can have tens of thousands of bindings, and the catalogue
-//! is locked meanwhile: so it is compared again only after something of it has changed. None of this is saved. No command goes
-//! by what was found, only by which topics declare a queue, which follows from the records.
+//! Caches how topics differ from the actual state. A topic can have tens of thousands of bindings, and comparing locks
+//! the catalogue, so a topic is compared again only after a part of it has changed. None of this is saved. No command
+//! depends on the results, only on which topics declare a queue, which is derived from the records.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -10,43 +10,43 @@ use std::{
 
 use super::{Catalogue, TopicSpec};
 
-/// Bindings after which no further topic is compared at one time: some milliseconds.
+/// One call compares no further topic after this many bindings, which take a few milliseconds.
 const BINDINGS_AT_ONCE: usize = 10_000;
 
 /// Virtual host and name of a topic.
 type Key = (String, String);
 
-/// The comparisons that still hold. Whatever changes a topic, its exchange, its queues, their bindings or its partitions has
-/// that topic forgotten here.
+/// The comparisons that are still valid. Any change to a topic, its exchange, its queues, their bindings or its
+/// partitions invalidates that topic's entry.
 #[derive(Default)]
 pub(crate) struct Comparisons {
     /// Virtual host, a queue, and a topic that declares it, whether the queue is there or not.
     declared: BTreeSet<(String, String, String)>,
-    /// Filled by those who read the catalogue.
+    /// Filled by readers of the catalogue.
     known: Mutex<Known>,
 }
 
 #[derive(Default)]
 struct Known {
     topics: HashMap<Key, Comparison>,
-    /// Of all topics.
+    /// A hash over all topics.
     version: Option<u64>,
 }
 
 struct Comparison {
     drift: String,
-    /// Of the declaration and the drift.
+    /// A hash of the declaration and the drift.
     version: u64,
 }
 
 impl Comparisons {
-    /// A topic is declared so. An earlier declaration of it has to be removed before.
+    /// Registers a topic's declaration. An earlier declaration of it must be removed first.
     pub(crate) fn add(&mut self, topic: &TopicSpec) {
         self.declared.extend(declared_by(topic));
         self.known().version = None;
     }
 
-    /// A topic is not declared so any more.
+    /// Unregisters a topic's declaration.
     pub(crate) fn remove(&mut self, topic: &TopicSpec) {
         for queue in declared_by(topic) {
             self.declared.remove(&queue);
@@ -54,7 +54,7 @@ impl Comparisons {
         self.forget(&topic.virtual_host, &topic.name);
     }
 
-    /// Something has changed of the topic of this name, if there is one.
+    /// Invalidates the comparison of `topic`, if there is one.
     pub(crate) fn forget(&self, host: &str, topic: &str) {
         let mut known = self.known();
         // While there is a version, every topic has its comparison.
@@ -63,7 +63,7 @@ impl Comparisons {
         }
     }
 
-    /// A queue has come or gone, or one of its bindings.
+    /// Invalidates the topics that declare `queue`, after it or one of its bindings was added or removed.
     pub(crate) fn forget_those_with(&self, host: &str, queue: &str) {
         for topic in self.declaring(host, queue) {
             self.forget(host, topic);
@@ -86,7 +86,8 @@ fn declared_by(topic: &TopicSpec) -> impl Iterator<Item = (String, String, Strin
 }
 
 impl Known {
-    /// The comparison of a topic that the catalogue has so; it is made where there is none.
+    /// Returns the comparison for `topic`, which must be the catalogue's current declaration. Computes it if it is not
+    /// cached.
     fn of(&mut self, catalogue: &Catalogue, topic: &TopicSpec) -> &Comparison {
         self.topics.entry((topic.virtual_host.clone(), topic.name.clone())).or_insert_with(|| {
             let (drift, mut hasher) = (catalogue.compare(topic), DefaultHasher::new());
@@ -100,8 +101,8 @@ impl Known {
 }
 
 impl Catalogue {
-    /// Another number when a topic was declared or removed, or is not what it was declared as any more. Compares all that have
-    /// changed: where those may be many, [`Self::compare_topics_from`] comes first.
+    /// Returns a number that changes when a topic is declared, is removed, or drifts. Compares all changed topics: if
+    /// there may be many, call [`Self::compare_topics_from`] first.
     pub fn topics_version(&self) -> u64 {
         let mut known = self.comparisons.known();
         if let Some(version) = known.version {
@@ -114,7 +115,7 @@ impl Catalogue {
         *known.version.insert(hasher.finish())
     }
 
-    /// Compares some of the topics that have changed, from this one on; gives the one to go on with, where any are left.
+    /// Compares some of the changed topics, starting at `first`. Returns the topic to resume from, if any are left.
     pub fn compare_topics_from(&self, first: Key) -> Option<Key> {
         let mut known = self.comparisons.known();
         if known.version.is_some() {
@@ -135,10 +136,10 @@ impl Catalogue {
         None
     }
 
-    /// What of a topic is not as it was declared, as a sentence; empty where all is.
+    /// Describes how a topic differs from its declaration; empty if it does not.
     pub fn drift(&self, topic: &TopicSpec) -> String {
         let record = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));
-        // Who asks may have a declaration that has been replaced since.
+        // The caller's declaration may have been replaced since.
         if record.is_none_or(|record| record.spec != *topic) {
             return self.compare(topic);
         }

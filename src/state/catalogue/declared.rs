@@ -1,22 +1,23 @@
-//! What is declared, and the memory that it takes: docs/decisions/0019-one-budget-of-memory.md. No command goes by that.
+//! Estimates the memory use of declared objects: docs/decisions/0019-one-budget-of-memory.md. No command's effect
+//! depends on this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BindingRecord, Catalogue, Command, ExtendedBinding, TopicSpec};
 
-/// Bytes that an exchange takes without its name and its bindings, about.
+/// The approximate bytes of an exchange, without its name and bindings.
 const EXCHANGE_BYTES: usize = 512;
-/// Bytes that an empty queue takes without its name, about: here, in its shard, and at the leader of that.
+/// The approximate bytes of an empty queue without its name: in the catalogue, in its shard, and at the shard's leader.
 const QUEUE_BYTES: usize = 2048;
 /// A name is in the records, in an index, and in a snapshot.
 const COPIES_OF_A_NAME: usize = 3;
 
-/// Something that a client has the catalogue keep.
+/// An object that a client adds to the catalogue.
 #[derive(Debug, Clone, Copy)]
 pub enum Declared<'a> {
-    /// By its name.
+    /// An exchange, by name.
     Exchange(&'a str),
-    /// By its name.
+    /// A queue, by name.
     Queue(&'a str),
     /// A binding of a queue.
     Binding(&'a BindingRecord),
@@ -39,7 +40,7 @@ impl<'a> Declared<'a> {
         }
     }
 
-    /// The memory that it takes on each node, about, where it shares none.
+    /// Returns its approximate memory use on each node, if it shares none.
     pub fn bytes(self) -> u64 {
         match self {
             Self::Exchange(name) => (EXCHANGE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
@@ -51,7 +52,7 @@ impl<'a> Declared<'a> {
 }
 
 impl Catalogue {
-    /// Whether it is there, or all that is counted with it takes less than so many bytes of memory.
+    /// Whether `declared` already exists, or the objects that share its budget use less than `most` bytes of memory.
     pub fn has_room_for(&self, host: &str, declared: Declared<'_>, most: u64) -> bool {
         match declared {
             Declared::Exchange(name) => self.named_bytes < most || self.exchange(host, name).is_some(),
@@ -66,19 +67,21 @@ impl Catalogue {
         }
     }
 
-    /// How many bytes more all bindings take once a topic is declared so; 0 where as much goes as comes. What it has declared
-    /// before is not counted, also where that is missing: it is mended however little room there is.
+    /// Returns by how many bytes declaring `topic` would grow the bindings; 0 if it frees as much as it adds. Bindings
+    /// that the topic declared before do not count, even if they are missing: they are repaired however little room
+    /// there is.
     pub fn growth_by(&self, topic: &TopicSpec) -> u64 {
         let host = &topic.virtual_host;
         let Some(content) = self.records.virtual_hosts.get(host) else { return 0 };
         let before = self.records.topics.get(&(host.clone(), topic.name.clone()));
         let mut had = before.map(|before| named_by(&before.spec)).unwrap_or_default();
-        // What its queues get from its exchange goes too where it is not wanted, whoever made it: as a topic that was given up.
+        // Unwanted bindings from its exchange to its queues are removed too, whoever created them (an abandoned topic,
+        // for example).
         let to_its_own = topic.queues.iter().flat_map(|queue| content.bindings_between(&topic.name, &queue.name));
         had.extend(to_its_own.map(|it| (it.exchange.as_str(), it.queue.as_str(), it.key.as_str())));
         let wanted = named_by(topic);
         let (mut added, mut freed) = (0_u64, 0_u64);
-        // By exchange and key: how many queues come, and how many go.
+        // By exchange and key: how many queues are bound, and how many unbound.
         let mut keys: BTreeMap<(&str, &str), (usize, usize)> = BTreeMap::new();
         for &(exchange, queue, key) in wanted.symmetric_difference(&had) {
             let binding = BindingRecord { exchange: exchange.to_owned(), queue: queue.to_owned(), key: key.to_owned() };
@@ -106,7 +109,8 @@ impl Catalogue {
     }
 }
 
-/// Exchange, queue and key of each of [`TopicSpec::wanted_bindings`], without a copy of any: there may be no room for those.
+/// Returns the exchange, queue and key of each of [`TopicSpec::wanted_bindings`] without copying them, as there may be
+/// no memory for copies.
 fn named_by(topic: &TopicSpec) -> BTreeSet<(&str, &str, &str)> {
     let mut named = BTreeSet::new();
     for queue in &topic.queues {

@@ -1,4 +1,4 @@
-//! Compares the arguments of a declaration with those of what exists, in the sentences that RabbitMQ's clients expect.
+//! Compares a declaration's arguments with the existing ones, and words the errors as RabbitMQ's clients expect.
 
 use ferrymq_core::QueueAttributes;
 
@@ -6,14 +6,14 @@ use crate::{Answer, Denied, KindName, attributes::QueueRules};
 
 const QUEUE_TYPE: &str = "x-queue-type";
 
-/// An argument's value as text, and its AMQP type; none where it is absent.
+/// An argument's value as text, and its AMQP type; `None` if it is absent.
 type Value = Option<(String, &'static str)>;
 
 pub(crate) fn text(value: Option<&str>) -> Value {
     value.map(|value| (value.to_owned(), "longstr"))
 }
 
-/// The width that a client sent is not kept. Most send the smallest of these two.
+/// The integer width that a client sent is not stored. Most clients send the smaller of these two types that fits.
 fn number(value: Option<impl Into<i128>>) -> Value {
     let value: i128 = value?.into();
     Some((value.to_string(), if i32::try_from(value).is_ok() { "signedint" } else { "long" }))
@@ -39,7 +39,7 @@ fn arguments(of: &QueueAttributes) -> [(&'static str, Value); 15] {
     ]
 }
 
-/// Returns the name of an argument that a denial speaks of, as a refusal needs it.
+/// Converts the argument name in a denial to the static string that a refusal needs.
 pub fn argument_name(argument: &str) -> &'static str {
     let others = [
         "type",
@@ -55,7 +55,7 @@ pub fn argument_name(argument: &str) -> &'static str {
     others.into_iter().chain(of_queues).find(|known| *known == argument).unwrap_or("arguments")
 }
 
-/// Returns the denial where two values of an argument differ.
+/// Returns a denial if two values of an argument differ.
 pub(crate) fn differs(kind: KindName, name: &str, argument: &str, received: &Value, current: &Value) -> Option<Answer> {
     let show = |value: &Value| match value {
         None => "none".to_owned(),
@@ -74,7 +74,7 @@ pub(crate) fn differs(kind: KindName, name: &str, argument: &str, received: &Val
     })
 }
 
-/// Returns the denial for the first argument that is not as the queue has it.
+/// Returns a denial for the first argument that differs from the queue's.
 pub(crate) fn arguments_differ(
     name: &str,
     received: &QueueAttributes,

@@ -12,7 +12,7 @@ use crate::{
     policy::Object,
 };
 
-/// The exchanges that every virtual host has, and the level from which on it has each.
+/// The exchanges that every virtual host has, each with the level that introduces it.
 const BUILT_IN: [(&str, ExchangeKind, u32); 5] = [
     ("amq.direct", ExchangeKind::Direct, 0),
     ("amq.fanout", ExchangeKind::Fanout, 0),
@@ -21,10 +21,10 @@ const BUILT_IN: [(&str, ExchangeKind, u32); 5] = [
     ("amq.match", ExchangeKind::Headers, LEVEL_OF_QUEUE_RULES),
 ];
 
-/// The name of a delayed exchange's queue is this and the queue's number: the exchange's name might not fit.
+/// The name prefix of a delayed exchange's queue. The queue's number follows, as the exchange's name might not fit.
 const DELAY_QUEUE: &str = "amq.delayed.";
 
-/// The memory that an exchange's arguments take, about, with the longest names.
+/// The approximate memory use of an exchange's arguments, with the longest names.
 const RULES_BYTES: u64 = 1024;
 
 /// The arguments of an exchange.
@@ -36,7 +36,7 @@ pub struct ExchangeArguments {
     pub delayed: bool,
 }
 
-/// What is kept of an exchange that has arguments.
+/// The stored form of an exchange's arguments.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) struct ExchangeRules {
     alternate: Option<String>,
@@ -160,7 +160,7 @@ impl Catalogue {
         }
     }
 
-    /// Returns the answer to a declaration that makes no exchange.
+    /// Returns the answer to a declaration, unless it would create an exchange.
     pub(crate) fn unless_exchange_is_new(
         &self,
         host: &str,

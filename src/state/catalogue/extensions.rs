@@ -58,12 +58,12 @@ sections! {
     6 => policies: BTreeMap<String, HostPolicies>,
     7 => hosts: BTreeMap<String, HostRecord>,
     8 => users: BTreeMap<String, UserLimits>,
-    /// By virtual host: the last queue number that was given before it was added.
+    /// By virtual host: the last queue number assigned before the host was added.
     9 => queues_before_host: BTreeMap<String, u64>,
 }
 
 impl Catalogue {
-    /// Takes the sections of a snapshot, and builds what follows from them.
+    /// Installs the sections of a snapshot, and builds the derived state.
     pub(crate) fn take_extensions(&mut self, mut extensions: Extensions) {
         let exchanges = std::mem::take(&mut extensions.exchanges);
         let bindings = std::mem::take(&mut extensions.bindings);

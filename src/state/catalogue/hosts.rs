@@ -8,21 +8,21 @@ use crate::{Answer, Catalogue, apply::precondition, managed::is_managed};
 
 const MOST_HOSTS: usize = 1024;
 
-/// The settings of a virtual host. A lower limit removes nothing that is there.
+/// The settings of a virtual host. Lowering a limit removes nothing that already exists.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostSettings {
     /// The type of new queues that state none. Exclusive, transient and auto-delete queues stay classic.
     pub default_queue_type: Option<QueueType>,
-    /// The most connections on all nodes together.
+    /// The maximum number of connections across all nodes.
     pub max_connections: Option<u32>,
-    /// The most queues, with logs and partitions.
+    /// The maximum number of queues, including logs and partitions.
     pub max_queues: Option<u32>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) struct HostRecord {
     pub(crate) settings: HostSettings,
-    /// The cluster's spec names it, and only that changes it.
+    /// The cluster's spec lists it, and only the spec may change it.
     pub(crate) managed: bool,
 }
 
@@ -48,7 +48,7 @@ impl Catalogue {
         all.saturating_sub(self.internal_queues_in(host)) as u64
     }
 
-    /// Returns the denial where the virtual host has no room for those of these queues that are new.
+    /// Returns a denial if the new ones among `queues` would exceed the virtual host's queue limit.
     pub(crate) fn over_queue_limit(&self, host: &str, queues: impl IntoIterator<Item: AsRef<str>>) -> Option<Answer> {
         let most = self.host_settings(host).max_queues?;
         let there = &self.records.virtual_hosts.get(host)?.queues;
@@ -60,7 +60,7 @@ impl Catalogue {
         )))
     }
 
-    /// Checks that these virtual hosts can be there.
+    /// Checks that the virtual hosts in `names` exist or can be created.
     pub(crate) fn check_hosts<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
         let there = &self.records.virtual_hosts;
         for (count, name) in (there.len()..).zip(names.filter(|name| !there.contains_key(*name))) {
@@ -74,7 +74,7 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Returns the answer where a virtual host is as wanted already, or cannot be put.
+    /// Returns the answer if the virtual host is unchanged or cannot be set.
     pub(crate) fn unless_host_changes(&self, name: &str, settings: HostSettings) -> Option<Answer> {
         if self.records.virtual_hosts.contains_key(name) && self.host_settings(name) == settings {
             return Some(Answer::Done);
@@ -92,7 +92,7 @@ impl Catalogue {
         })
     }
 
-    /// Sets the record of a virtual host, and adds the host where it is new.
+    /// Sets the record of a virtual host, and adds the host if it is new.
     pub(crate) fn insert_host(&mut self, name: String, record: HostRecord) {
         if !self.records.virtual_hosts.contains_key(&name) {
             self.extensions.queues_before_host.insert(name.clone(), self.records.next_queue);
@@ -101,7 +101,7 @@ impl Catalogue {
         self.extensions.hosts.insert(name, record);
     }
 
-    /// Returns the answer where a virtual host is gone already, or may not be deleted.
+    /// Returns the answer if the virtual host does not exist or may not be deleted.
     pub(crate) fn unless_host_goes(&self, name: &str) -> Option<Answer> {
         if !self.records.virtual_hosts.contains_key(name) {
             return Some(Answer::Gone { queues: Vec::new() });

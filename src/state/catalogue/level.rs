@@ -10,12 +10,13 @@ pub const LATEST_LEVEL: u32 = 9;
 /// The level of queue attributes, routing beyond one key at one exchange, policies, virtual hosts and limits.
 pub const LEVEL_OF_QUEUE_RULES: u32 = 9;
 
-/// Why a broker does not go on that met what it does not know.
+/// The error with which a broker stops when it meets data that it does not know.
 pub const OUTGROWN: &str =
     "this broker is too old: a newer version wrote what it does not know; start it with that version, or a later one";
 
 impl Command {
-    /// The level that a cluster must have before this is written, or gets by it. A new one says it here.
+    /// Returns the level that a cluster must have before this command is written, or that the command raises it to. A
+    /// new command must state its level here.
     pub fn level(&self) -> u32 {
         match self {
             // Unknown to brokers from before there were levels.
@@ -41,14 +42,15 @@ impl Command {
             {
                 LEVEL_OF_QUEUE_RULES
             }
-            // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
+            // This includes the parts of a catalogue to restore: they arrive before there is a cluster that could have
+            // a level.
             _ => 0,
         }
     }
 }
 
 impl Catalogue {
-    /// Raises the cluster, and does what each level does as it is reached.
+    /// Raises the cluster's level, and applies the effects of reaching each level.
     pub(crate) fn raise_level(&mut self, to: u32) -> Answer {
         self.level = self.level.max(to);
         self.keep_spread();

@@ -1,4 +1,4 @@
-//! The limits and topic permissions of declared users. Each declaration replaces them, also one that has none.
+//! The limits and topic permissions of declared users. Each declaration replaces them, even one that has none.
 
 use std::{collections::BTreeSet, sync::OnceLock};
 
@@ -13,12 +13,12 @@ use crate::{
 
 const MOST_TOPIC_PERMISSIONS: usize = 64;
 
-/// What restricts a user beside its permissions.
+/// A user's restrictions in addition to its permissions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserLimits {
-    /// The most connections on all nodes together.
+    /// The maximum number of connections across all nodes.
     pub max_connections: Option<u32>,
-    /// The most channels of all its connections.
+    /// The maximum number of channels across all its connections.
     pub max_channels: Option<u32>,
     /// At most one for an exchange. An exchange without one allows every key.
     pub topic_permissions: Vec<TopicPermission>,
@@ -100,8 +100,8 @@ impl TopicRights {
 }
 
 impl Command {
-    /// Returns the command of the lowest level that declares this user. Look-around needs level 9 too: a broker below it would
-    /// allow nothing by such a permission.
+    /// Returns the lowest-level command that declares this user. Look-around needs level 9 too: on an older broker,
+    /// such a permission would allow nothing.
     pub fn declare_user(user: UserSpec, password_hash: Option<String>, limits: UserLimits) -> Self {
         let looks_around =
             user.permissions.iter().flat_map(|it| [&it.configure, &it.write, &it.read]).any(|it| may_look_around(it));

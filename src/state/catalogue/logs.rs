@@ -19,15 +19,15 @@ use super::{
     records::TopicSpec,
 };
 
-/// The most partitions that a topic may have: for each there is something to do and to keep, however few bytes asked for them.
+/// The maximum number of partitions of a topic. Each costs work and memory, however small the request for them is.
 pub const MOST_PARTITIONS: NonZeroU32 = NonZeroU32::new(1024).expect("1024 is not 0");
 
 /// How long and how much of a log is kept.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Retention {
-    /// Milliseconds.
+    /// The maximum age in milliseconds.
     pub age: Option<u64>,
-    /// The most bytes.
+    /// The maximum size in bytes.
     pub bytes: Option<u64>,
 }
 
@@ -55,21 +55,22 @@ impl fmt::Display for Retention {
     }
 }
 
-/// What a topic keeps of what is published to it.
+/// How a topic retains the messages published to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TopicLogSpec {
     /// The number of partitions.
     pub partitions: NonZeroU32,
-    /// Of each partition.
+    /// The retention of each partition.
     pub retention: Retention,
 }
 
-/// What is kept of logs. It came after [`Records`](super::records::Records), and is saved behind them.
+/// The stored records of logs. They were added later than [`Records`](super::records::Records), and are saved after
+/// them.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct LogRecords {
     /// By the queue's number.
     pub queues: BTreeMap<u64, Retention>,
-    /// By virtual host and name, also of topics that nobody owns any more.
+    /// By virtual host and name, including topics that no longer have an owner.
     pub topics: BTreeMap<(String, String), TopicLogSpec>,
 }
 
@@ -85,19 +86,19 @@ pub fn partition_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// The topic and the number of which [`partition_name`] makes this name.
+/// The inverse of [`partition_name`]: returns the topic and the partition number.
 pub(crate) fn partition_named(name: &str) -> Option<(&str, u32)> {
     let (topic, number) = name.rsplit_once('-')?;
     Some((topic, number.parse::<u32>().ok().filter(|number| partition_name(topic, *number) == name)?))
 }
 
 impl Catalogue {
-    /// What a queue keeps, where it is a log.
+    /// Returns a queue's retention, if it is a log.
     pub fn log(&self, queue: QueueId) -> Option<Retention> {
         self.logs.queues.get(&queue.get()).copied()
     }
 
-    /// What a topic keeps, where it has partitions.
+    /// Returns a topic's log settings, if it has partitions.
     pub fn topic_log(&self, topic: &TopicSpec) -> Option<TopicLogSpec> {
         self.logs.topics.get(&(topic.virtual_host.clone(), topic.name.clone())).copied()
     }
@@ -107,12 +108,12 @@ impl Catalogue {
         self.partitions.of(host, topic).iter().flatten().any(|(queue, _)| queues.contains(queue))
     }
 
-    /// Whether an exchange is a topic's that has a partition.
+    /// Whether `exchange` belongs to a topic that has a partition.
     pub fn feeds_partitions(&self, host: &str, exchange: &str) -> bool {
         self.exchange(host, exchange).is_some() && self.partitions.of(host, exchange).iter().any(Option::is_some)
     }
 
-    /// The queues that are partitions, of whichever topic.
+    /// Returns the partition queues of all topics.
     pub fn all_partitions(&self) -> HashSet<QueueId> {
         self.partitions.all().collect()
     }
@@ -133,7 +134,8 @@ impl Catalogue {
         answer
     }
 
-    /// A log was made or deleted, by whomever: where it has the name of a topic's partition, it is that.
+    /// Updates the index after a log was created or deleted. A log with the name of a topic's partition is that
+    /// partition, whoever created it.
     fn index_partition(&mut self, host: &str, name: &str) {
         let now = self.partition(host, name);
         if let Some(topic) = self.partitions.replace(host, name, now) {
@@ -154,7 +156,7 @@ impl Catalogue {
             .then(|| self.differs(name, "x-max-length-bytes", text(wanted.bytes), text(current.bytes)))
     }
 
-    /// What differs where a queue that is no log is declared, and the one that is there is one.
+    /// Returns the denial for declaring an ordinary queue, if the existing one is a log.
     pub(crate) fn is_log_instead(&self, name: &str, id: u64) -> Option<Answer> {
         let is_log = self.logs.queues.contains_key(&id);
         is_log.then(|| self.differs(name, "x-queue-type", "classic".to_owned(), "stream".to_owned()))
@@ -182,7 +184,7 @@ impl Catalogue {
                     self.logs.queues.insert(id, log.retention);
                 }
                 None => {
-                    // It was checked that there is nothing against it.
+                    // The checks above ensure that this succeeds.
                     self.declare_log(&host, &queue, mirrors, log.retention);
                 }
             }
@@ -222,8 +224,8 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Whether a log is a partition that keeps what its topic says, also one that was given up. One that a client has made anew
-    /// may keep less or more.
+    /// Whether a log is a partition with its topic's retention, even if the topic was abandoned. A log that a client
+    /// has recreated may retain less or more.
     pub fn keeps_as_its_topic(&self, host: &str, name: &str) -> bool {
         let Some((topic, partition)) = partition_named(name) else { return false };
         let kept = self.queue(host, name).and_then(|queue| self.logs.queues.get(&queue.id));
@@ -231,11 +233,11 @@ impl Catalogue {
         log.is_some_and(|log| partition < log.partitions.get() && kept == Some(&log.retention))
     }
 
-    /// Why a topic cannot have a log that it would adopt as a partition, where that has another retention.
+    /// Returns why a topic cannot adopt a log as a partition, if that log has a different retention.
     ///
-    /// To be asked before the topic is proposed: the command gives such a log the topic's retention, and has the same effect in
-    /// every version. Partitions of a topic that was given up are not adopted: they are of whoever declares that topic next.
-    /// One that has not the retention which that topic gave it was made anew by a client, and is none of them.
+    /// Call this before proposing the topic: the command gives such a log the topic's retention, and must have the same
+    /// effect in every version. The partitions of an abandoned topic are not adopted: they belong to whoever declares
+    /// that topic next. A log without that topic's retention was recreated by a client, and is not one of them.
     pub fn adopts_other_retention(&self, topic: &TopicSpec, log: TopicLogSpec) -> Option<String> {
         if !topic.adopt {
             return None;
@@ -263,26 +265,26 @@ impl Catalogue {
         (0..partitions).map(|partition| partition_name(&topic.name, partition)).collect()
     }
 
-    /// Partitions of a topic that are there.
+    /// Returns the names of a topic's existing partitions.
     pub fn own_partitions(&self, topic: &TopicSpec) -> Vec<String> {
         let names = self.partitions_of(topic).into_iter();
         names.filter(|name| self.partition(&topic.virtual_host, name).is_some()).collect()
     }
 
-    /// Partitions of a topic that are not there.
+    /// Returns the names of a topic's missing partitions.
     pub(crate) fn missing_partitions(&self, topic: &TopicSpec) -> Vec<String> {
         let partitions = self.partitions.of(&topic.virtual_host, &topic.name);
         let missing = (0..).zip(partitions).filter(|(_, partition)| partition.is_none());
         missing.map(|(partition, _)| partition_name(&topic.name, partition)).collect()
     }
 
-    /// A partition by its name. A queue of that name that is no log is none.
+    /// Looks up a partition by name. A queue of that name only counts if it is a log.
     fn partition(&self, host: &str, name: &str) -> Partition {
         let queue = self.queue(host, name).filter(|queue| self.logs.queues.contains_key(&queue.id))?;
         Some((QueueId::new(queue.id)?, queue.shard))
     }
 
-    /// Looks up again where the partitions of a topic are.
+    /// Rebuilds the partition index of a topic.
     fn index_partitions(&mut self, host: &str, topic: &str) {
         let log = self.logs.topics.get(&(host.to_owned(), topic.to_owned()));
         let partitions = 0..log.map_or(0, |log| log.partitions.get());
@@ -291,13 +293,13 @@ impl Catalogue {
         self.partitions.insert(host, topic, partitions);
     }
 
-    /// Looks up where all partitions are.
+    /// Rebuilds the partition index of all topics.
     pub(crate) fn index_all_partitions(&mut self) {
         let topics: Vec<(String, String)> = self.logs.topics.keys().cloned().collect();
         topics.into_iter().for_each(|(host, topic)| self.index_partitions(&host, &topic));
     }
 
-    /// A queue is gone.
+    /// Forgets the log state of a deleted queue.
     pub(crate) fn forget_log(&mut self, host: &str, name: &str, id: QueueId) {
         self.skipped.remove(&id.get());
         if self.logs.queues.remove(&id.get()).is_some() {
@@ -305,7 +307,7 @@ impl Catalogue {
         }
     }
 
-    /// A topic is gone, and so is its exchange.
+    /// Forgets the partitions of a topic once both it and its exchange are gone.
     pub(crate) fn forget_topic_log(&mut self, host: &str, topic: &str) {
         self.logs.topics.remove(&(host.to_owned(), topic.to_owned()));
         self.partitions.remove(host, topic);

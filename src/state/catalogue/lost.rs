@@ -1,4 +1,4 @@
-//! Shards in the place of those of which nothing is left, or too little; and a cluster of which most nodes are lost.
+//! Replaces shards that have lost all or too many replicas, and recovers a cluster that has lost most of its nodes.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +10,12 @@ use super::{
     restoration::NUMBERS_LEFT_OUT,
 };
 
-/// As many numbers of shards are left out.
+/// How many shard numbers a recovery skips.
 const SHARDS_LEFT_OUT: u32 = 1 << 12;
 
 impl Catalogue {
-    /// Puts a new shard in the place of one of which nothing is left. It has another number: what nodes know of the old one,
-    /// its terms and what they sent to it, is not about this one.
+    /// Replaces a shard that has no replica left. The new shard gets a new number, because the nodes' state for the old
+    /// one (its terms, the requests sent to it) does not apply to it.
     pub(crate) fn replace_shard(&mut self, lost: u32) -> Answer {
         let Some(record) = self.records.shards.remove(&lost) else { return Answer::Done };
         self.given_up.remove(&lost);
@@ -27,7 +27,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Puts a new shard in the place of one of which too little is left. It begins with what this node has.
+    /// Replaces a shard that has too few replicas left. The new shard starts from the data on node `left_on`.
     pub(crate) fn give_up_shard(&mut self, lost: u32, left_on: u64) -> Answer {
         if self.records.shards.contains_key(&lost) {
             self.heirs.remove(&lost);
@@ -41,8 +41,9 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Nobody else begins the shards that nodes were making of what they had, and are gone: they may have begun, and other mirrors
-    /// may have all of them. They go on with what is left of them, as they were given up already.
+    /// Handles shards that a lost node was rebuilding from its own data. No other node bootstraps them: they may have
+    /// started, and other mirrors may have all their data. They continue with the surviving data, as they were already
+    /// given up.
     pub(crate) fn go_on_without(&mut self, is_gone: impl Fn(u64) -> bool) {
         for (id, shard) in &mut self.records.shards {
             if shard.first_voters.iter().any(|node| is_gone(*node)) && self.heirs.remove(id).is_some() {
@@ -52,7 +53,8 @@ impl Catalogue {
         }
     }
 
-    /// Most nodes are lost for good, and these are left: others come in, as new ones, and take the places of those.
+    /// Continues with only `nodes` after most nodes are permanently lost. Others join as new nodes, and take the places
+    /// of the lost ones.
     pub(crate) fn go_on_with(&mut self, cluster_id: String, nodes: &BTreeSet<u64>) -> Answer {
         let records = &mut self.records;
         let there = records.nodes.iter().filter(|(_, node)| !node.replaced).map(|(id, _)| *id);
@@ -61,28 +63,30 @@ impl Catalogue {
             return denied(Denied::Not { reason: "none of these nodes is one of the cluster".into() });
         }
         records.cluster_id = cluster_id;
-        // What the others made last is not known here, and what has such a number, wherever it is, is something else.
+        // The lost nodes may have assigned numbers that this copy does not know. Wherever such a number survives, it
+        // means something else.
         records.next_node += NUMBERS_LEFT_OUT;
         records.next_queue += NUMBERS_LEFT_OUT;
         records.next_shard += SHARDS_LEFT_OUT;
         for (id, shard) in &mut records.shards {
             shard.placed_on.retain(|node| nodes.contains(node));
             if !self.heirs.contains_key(id) {
-                // It may have, as far as is known here. One of which nothing is anywhere is replaced.
+                // As far as this copy knows, the shard may have started. A shard with no data anywhere is replaced.
                 shard.begun = true;
             }
-            // Also one that is being made: its maker may have named members that are lost.
+            // This includes a shard that is being rebuilt: the node that builds it may have named members that are
+            // lost.
             self.given_up.insert(*id);
         }
         self.go_on_without(|node| !nodes.contains(&node));
         for node in gone {
             self.give_up(node);
-            // It may have asked in vain to be taken in, and asks again: it is to have a number that counts.
+            // The node may have tried in vain to join, and will retry. It must then get a valid number.
             if let Some(record) = self.records.nodes.get_mut(&node) {
                 record.uuid.clear();
             }
         }
-        // What was to be emptied is needed.
+        // The draining nodes are needed now.
         self.draining.clear();
         self.fill_places();
         for shard in self.records.shards.values_mut().filter(|shard| !shard.placed_on.contains(&shard.preferred)) {
@@ -92,25 +96,26 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Whether a node at this place was replaced, and not as one of those that a person had the cluster go on without: their
-    /// records have no UUID any more. None is forgotten while a shard has no leader.
+    /// Whether a node with `ordinal` was replaced, other than by a person's decision to continue without it, which
+    /// clears the record's UUID. No node is forgotten while a shard has no leader.
     pub fn was_replaced_unasked(&self, ordinal: u32) -> bool {
         self.records.nodes.values().any(|node| node.ordinal == ordinal && node.replaced && !node.uuid.is_empty())
     }
 
-    /// The queues that a shard is to have, and the number up to which it is to have no others. Nothing for one that was
-    /// replaced: what is left of it may still take itself for the leader, and all that gets into its log is inherited.
+    /// Returns the queues that a shard should have, and the queue number up to which it should have no others. Returns
+    /// `None` for a replaced shard: a surviving replica may still consider itself the leader, and the replacement
+    /// inherits everything in its log.
     pub fn wanted_in(&self, shard: u32) -> Option<(BTreeSet<u64>, u64)> {
         (!self.is_lost(shard)).then(|| (self.queues_of_shard(shard), self.records.next_queue))
     }
 
-    /// Whether nobody needs any more what is left of a shard: it was replaced, and what took its place has begun.
+    /// Whether a shard's surviving data is no longer needed: it was replaced, and its replacement has started.
     pub fn is_done_with(&self, shard: u32) -> bool {
         self.is_lost(shard) && !self.heirs.values().any(|lost| *lost == shard)
     }
 
-    /// Whether a shard was replaced by another one, or removed: this copy knows that there was one of this number, and has none. That of
-    /// the catalogue itself never is, and is in no list.
+    /// Whether a shard was replaced or removed: this copy knows that the number was assigned, but has no such shard.
+    /// The catalogue's own group is never lost, and is not listed.
     pub fn is_lost(&self, shard: u32) -> bool {
         (1..=self.records.next_shard).contains(&shard) && !self.records.shards.contains_key(&shard)
     }

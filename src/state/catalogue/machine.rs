@@ -1,4 +1,4 @@
-//! The catalogue as a replicated machine.
+//! The catalogue as a replicated state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,32 +15,35 @@ use crate::{LATEST_LEVEL, LEVEL_OF_QUEUE_RULES, OUTGROWN, extensions::Extensions
 
 /// The snapshot's and the commands' version: the first byte of each.
 const VERSION: u8 = 1;
-/// A snapshot with logs: what is kept of them follows the rest.
+/// A snapshot that adds the records of logs after the other records.
 const VERSION_WITH_LOGS: u8 = 2;
-/// A snapshot with nodes that are being emptied: they follow what is kept of logs.
+/// A snapshot that adds the draining nodes after the records of logs.
 const VERSION_WITH_DRAINING: u8 = 3;
-/// A snapshot with users that were declared: they follow those nodes.
+/// A snapshot that adds the declared users after the draining nodes.
 const VERSION_WITH_USERS: u8 = 4;
-/// A snapshot of a cluster that was made of a backup: how far that is follows those users.
+/// A snapshot of a cluster created from a backup. It adds the restore's progress after the declared users.
 const VERSION_WITH_RESTORATION: u8 = 5;
-/// A snapshot with shards that are to begin with what is left of others: they follow how far that is, where there is such.
+/// A snapshot that adds `heirs`, the shards that must start from another's surviving data, after the optional restore
+/// progress.
 const VERSION_WITH_HEIRS: u8 = 6;
-/// A snapshot of a cluster that was raised to a level: it follows those shards.
+/// A snapshot of a cluster whose level was raised. It adds the level after `heirs`.
 const VERSION_WITH_LEVEL: u8 = 7;
-/// A snapshot of a cluster that lost most of its nodes, with shards that had no leader since: they follow the level.
+/// A snapshot of a cluster that lost most of its nodes. It adds `given_up`, the shards without a leader since then,
+/// after the level.
 const VERSION_WITH_GIVEN_UP: u8 = 8;
-/// A snapshot of a cluster that is not formed yet, with parts of the catalogue that it is to begin with: they follow those shards.
+/// A snapshot of a cluster that is not formed yet. It adds the parts of the catalogue to restore after `given_up`.
 const VERSION_WITH_PARTS: u8 = 9;
-/// A snapshot with logs that skip offsets: they stand in the place of those parts, which a formed cluster has none of.
+/// A snapshot with logs that skip offsets. They take the position of the parts, which a formed cluster never has.
 const VERSION_WITH_SKIPPED: u8 = 10;
 /// A snapshot from level 9 on: tagged sections, the last of which is a snapshot of one of the versions above.
 const VERSION_WITH_SECTIONS: u8 = 11;
 
-/// The highest numbers of a snapshot. None was ever counted so far; what is counted on from there has room.
+/// The highest numbers that a snapshot may claim. No real counter reaches them, and they leave room to count on without
+/// overflow.
 const MAX_NUMBER: u64 = 1 << 62;
 const MAX_SHARD: u32 = 1 << 31;
 
-/// The catalogue, and how far it is.
+/// The catalogue, and the state of applying its log.
 pub struct StateMachine {
     /// The state.
     pub catalogue: Catalogue,
@@ -48,7 +51,8 @@ pub struct StateMachine {
     pub supports: u32,
     is_outgrown: bool,
     changes: Changes,
-    /// Of exchanges and bindings. Apart from the other changes, which clients would have forgotten in no time.
+    /// Removals of exchanges and bindings. Kept apart from `changes`, whose history clients would otherwise quickly
+    /// evict.
     removals: Changes,
 }
 
@@ -60,22 +64,22 @@ impl Default for StateMachine {
 }
 
 impl StateMachine {
-    /// Whether it is certain that something has not changed behind this entry.
+    /// Whether `subject` has certainly not changed after entry `index`.
     pub fn is_same_since(&self, subject: Subject, index: u64) -> bool {
         self.changes.is_same_since(subject, index)
     }
 
-    /// Whether it is certain that a command has removed an exchange or a binding behind this entry, or found it gone.
+    /// Whether a command after entry `index` has certainly removed this exchange or binding, or found it already gone.
     pub fn was_removed_since(&self, removed: Subject, index: u64) -> bool {
         self.removals.has_changed_since(removed, index)
     }
 
-    /// A command as it is proposed.
+    /// Encodes a command for proposing.
     pub fn encode(command: &Command) -> Result<Bytes, postcard::Error> {
         postcard::to_extend(command, vec![VERSION]).map(Bytes::from)
     }
 
-    /// A command as it was proposed; none where this version does not know it.
+    /// Decodes a proposed command. Returns `None` if this version does not know it.
     pub fn read(command: &[u8]) -> Option<Command> {
         command.strip_prefix(&[VERSION]).and_then(|bytes| postcard::from_bytes(bytes).ok())
     }
@@ -84,7 +88,7 @@ impl StateMachine {
     pub fn apply(&mut self, index: u64, command: &[u8]) -> Answer {
         let command = Self::read(command);
         self.is_outgrown |= command.is_none();
-        // A node goes only as it is being emptied, or as the numbers of nodes are counted on.
+        // A node only leaves through a drain, or together with an increase of `next_node`.
         let (next_node, draining) = (self.catalogue.records.next_node, self.catalogue.draining.clone());
         let declared = command.as_ref().map(Subject::of).filter(|subject| *subject != Subject::Nodes);
         let removed = command.as_ref().and_then(Subject::removed_by);
@@ -94,7 +98,7 @@ impl StateMachine {
         };
         let has_other_nodes = next_node != self.catalogue.records.next_node || draining != self.catalogue.draining;
         self.changes.note(index, has_other_nodes.then_some(Subject::Nodes));
-        // Also the removal of what is not there: its declaration may be on its way.
+        // Removing something that does not exist counts too: its declaration may be in flight.
         self.changes.note(index, declared.filter(|_| !matches!(answer, Answer::Denied(_))));
         self.removals.note(index, removed.filter(|_| answer == Answer::Done));
         self.is_outgrown |= self.catalogue.level > self.supports;
@@ -145,7 +149,7 @@ impl StateMachine {
         saved.map(Bytes::from).unwrap_or_default()
     }
 
-    /// Takes the whole state from what [`StateMachine::saved`] of this or an earlier version gave.
+    /// Replaces the whole state with a snapshot from [`StateMachine::saved`] of this or an earlier version.
     pub fn take(&mut self, snapshot: &[u8]) -> Result<(), String> {
         let version = self.catalogue.users_version() + 1;
         let saved = read_saved(snapshot)?;
@@ -160,7 +164,7 @@ impl StateMachine {
     }
 }
 
-/// The catalogue of a snapshot of this or an earlier version.
+/// Reads the catalogue from a snapshot of this or an earlier version.
 pub(crate) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
     let Some(sections) = snapshot.strip_prefix(&[VERSION_WITH_SECTIONS]) else { return read_records(snapshot) };
     let (extensions, records) = Extensions::read(sections)?;

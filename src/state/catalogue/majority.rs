@@ -1,6 +1,6 @@
-//! How many are a majority.
+//! Majority arithmetic.
 
-/// The fewest that are a majority of so many.
+/// Returns the smallest majority of `all`.
 pub(crate) fn majority_of(all: usize) -> usize {
     all / 2 + 1
 }

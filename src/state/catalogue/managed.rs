@@ -11,12 +11,13 @@ use crate::{
     policies::{check_numbers, identity},
 };
 
-/// All that the spec names. It replaces the set before it, and takes over what was put singly under the same names.
+/// Everything that the spec lists. It replaces the previous set, and takes over objects that were created individually
+/// under the same names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Managed {
-    /// One that is named no more loses its settings, and keeps its queues.
+    /// A virtual host that is no longer listed loses its settings, and keeps its queues.
     pub virtual_hosts: BTreeMap<String, HostSettings>,
-    /// In any order. One that is named no more is deleted.
+    /// In any order. A policy that is no longer listed is deleted.
     pub policies: Vec<Policy>,
 }
 
@@ -25,7 +26,7 @@ pub(crate) fn is_managed(what: &str, name: &str) -> Answer {
 }
 
 impl Catalogue {
-    /// Returns what the spec has put.
+    /// Returns the virtual hosts and policies that the spec manages.
     pub fn managed(&self) -> Managed {
         let hosts = self.extensions.hosts.iter().filter(|(_, record)| record.managed);
         Managed {
@@ -34,7 +35,7 @@ impl Catalogue {
         }
     }
 
-    /// Returns the answer where the set is as wanted already, or any of it cannot be put.
+    /// Returns the answer if the set is unchanged, or any part of it cannot be applied.
     pub(crate) fn unless_managed_changes(&self, wanted: &Managed) -> Option<Answer> {
         let mut named = BTreeMap::new();
         for policy in &wanted.policies {

@@ -3,11 +3,13 @@
 use super::{Catalogue, TopicLogSpec, TopicSpec, partition_name};
 
 impl Catalogue {
-    /// Why a topic has to wait: a new queue or partition of it would have fewer mirrors than it asks for, and keep those.
+    /// Returns why a topic has to wait, if a new queue or partition would permanently get fewer mirrors than the topic
+    /// asks for.
     ///
-    /// To be asked before the topic is proposed: the command makes such a queue, and has the same effect in every version.
-    /// Nodes that are being emptied do not count, as they may be gone by then. What the topic has had is made again with what
-    /// there is: its cluster may have been restored with fewer nodes. The default always has its shards, and never waits.
+    /// Call this before proposing the topic: the command creates such a queue, and must have the same effect in every
+    /// version. Draining nodes do not count, as they may be gone by then. Queues and partitions that the topic had
+    /// before are recreated on the available nodes, because the cluster may have been restored with fewer. The default
+    /// mirror count always has its shards, and never waits.
     pub fn lacks_nodes_for(&self, topic: &TopicSpec, log: Option<TopicLogSpec>) -> Option<String> {
         let asked = usize::from(topic.mirrors?);
         if self.pool_for(asked) >= asked {
@@ -27,7 +29,8 @@ impl Catalogue {
         ))
     }
 
-    /// On how few nodes one of these shards of a topic's queues is placed, where that is fewer than the topic asks for.
+    /// Returns the lowest replica count among `shards`, which hold a topic's queues, if that is below what the topic
+    /// asks for.
     pub fn fewer_mirrors(&self, topic: &TopicSpec, shards: impl Iterator<Item = u32>) -> Option<u8> {
         let fewest = shards.filter_map(|id| self.records.shards.get(&id)).map(|shard| shard.placed_on.len()).min()?;
         let asked = topic.mirrors.unwrap_or(self.records.default_mirrors);

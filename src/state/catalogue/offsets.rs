@@ -1,27 +1,28 @@
-//! The offsets that logs skip, as they may have lost their ends: docs/decisions/0045-offsets-after-a-loss.md.
+//! The offsets that logs skip because they may have lost their tails: docs/decisions/0045-offsets-after-a-loss.md.
 
 use ferrymq_queue::{QueueId, SKIPPED_TO};
 
 use super::{Catalogue, command::Answer};
 
-/// The level from which on a log that may have lost its end skips offsets.
+/// From this level on, a log that may have lost its tail skips offsets.
 pub const LEVEL_OF_SKIPPING: u32 = 5;
 
-/// Numbers for each millisecond: more than a log gives in that time, and few enough for clients that count in doubles.
+/// Offsets per millisecond: more than a log assigns in that time, and few enough for clients that store offsets as
+/// doubles.
 const NUMBERS_A_MILLISECOND: u64 = 1000;
-/// Numbers that are skipped behind the last skip where the clock has not got past that one.
+/// How far to skip beyond the previous skip, if the clock has not passed it.
 const WITHOUT_CLOCK: u64 = 1 << 32;
 
-/// When a log skipped that gave this offset (milliseconds since 1970), later by a microsecond for each message since. None for an
-/// offset that no skip leads to.
+/// Returns the time of the skip that led to `offset`, in milliseconds since 1970, plus a microsecond for each message
+/// since. Returns `None` for an offset that no skip leads to.
 pub fn time_of_skipped(offset: u64) -> Option<u64> {
     SKIPPED_TO.contains(&offset).then_some(offset / NUMBERS_A_MILLISECOND)
 }
 
 impl Catalogue {
-    /// The logs of a shard give no new message a number up to this one.
+    /// Makes the logs of `shard` number new messages above `upto`.
     pub(crate) fn skip_offsets(&mut self, shard: u32, upto: u64) -> Answer {
-        // Whatever comes of it: who does not know this command does not get past it.
+        // Raise the level whatever the outcome: a broker that does not know this command cannot get past it.
         self.level = self.level.max(LEVEL_OF_SKIPPING);
         for log in self.logs_of_shard(shard) {
             let skipped = self.skipped.entry(log.get()).or_insert(0);
@@ -30,14 +31,14 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// The logs of a shard that skip numbers, and up to which.
+    /// Returns the logs of `shard` that skip numbers, each with the last number skipped.
     pub fn skipped_in(&self, shard: u32) -> Vec<(QueueId, u64)> {
         let queues = self.queues_in_shard.get(&shard).into_iter().flatten();
         queues.filter_map(|id| Some((QueueId::new(*id)?, *self.skipped.get(id)?))).collect()
     }
 
-    /// A number that no log of a shard has got to, in whichever history, at this time (milliseconds since 1970). None where the
-    /// shard has no logs.
+    /// Returns a number that no log of `shard` has reached, in any history, by `time` (milliseconds since 1970).
+    /// Returns `None` if the shard has no logs.
     pub fn beyond_all_offsets(&self, shard: u32, time: u64) -> Option<u64> {
         let logs = self.logs_of_shard(shard);
         let before = logs.iter().map(|log| self.skipped.get(&log.get()).copied().unwrap_or(0)).max()?;
@@ -45,8 +46,8 @@ impl Catalogue {
         Some(if by_clock > before { by_clock } else { before.saturating_add(WITHOUT_CLOCK) })
     }
 
-    /// A time (milliseconds since 1970) before which all messages came that were restored into logs: each shard skips to the time
-    /// at which it has all of its own. None while that goes on, or where no log has skipped.
+    /// Returns a time (milliseconds since 1970) before which all restored log messages arrived: each shard skips to the
+    /// time at which it has all of its messages. Returns `None` during the restore, or if no log has skipped.
     pub fn logs_restored_by(&self) -> Option<u64> {
         let latest = self.skipped.values().max().filter(|_| !self.is_restoring())?;
         Some(latest / NUMBERS_A_MILLISECOND)

@@ -13,7 +13,7 @@ use ferrymq_queue::{QueueId, partition_of};
 
 use super::{logs::partition_named, routes::Target};
 
-/// A partition's queue and shard; none where somebody deleted it.
+/// A partition's queue and shard; `None` if it was deleted.
 pub(crate) type Partition = Option<Target>;
 
 /// The partitions of topics, by virtual host and name of the exchange.
@@ -25,38 +25,39 @@ pub(crate) struct Partitions {
 struct OfTopic {
     /// In the order of their numbers.
     in_order: Vec<Partition>,
-    /// Those of them that are there, for who matches a message without the catalogue.
+    /// The partitions that exist, for matching a message without the catalogue.
     queues: Arc<BTreeSet<QueueId>>,
 }
 
-/// What it means where the bindings of a message lead to partitions of its own topic.
+/// How to treat bindings that route a message to partitions of its own topic.
 #[derive(Debug)]
 pub(crate) enum BoundPartitions {
-    /// No more than with other queues. So at all but direct exchanges: one that is bound by `#` would leave the others nothing.
+    /// Like bindings to any other queue. This applies at all but direct exchanges: otherwise a partition bound by `#`
+    /// would starve the others.
     AsAnyQueue,
-    /// One of these gets it in place of the partition of its key, as in a super stream of RabbitMQ.
+    /// A bound partition in this set gets the message instead of the key's partition, as in a RabbitMQ super stream.
     InPlace(Arc<BTreeSet<QueueId>>),
-    /// None of these gets it by a binding, as it names its partition, or is in one already.
+    /// Bindings to these partitions are ignored, because the message names its partition or is already stored in one.
     PassedOver(Arc<BTreeSet<QueueId>>),
 }
 
 impl Partitions {
-    /// Those of a topic, in the order of their numbers; empty where it has none.
+    /// Returns a topic's partitions, ordered by number; empty if it has none.
     pub(crate) fn of(&self, host: &str, topic: &str) -> &[Partition] {
         self.get(host, topic).map(|topic| topic.in_order.as_slice()).unwrap_or_default()
     }
 
-    /// The queues that are partitions, of whichever topic.
+    /// Returns the partition queues of all topics.
     pub(crate) fn all(&self) -> impl Iterator<Item = QueueId> {
         self.topics.values().flat_map(HashMap::values).flat_map(|topic| topic.queues.iter().copied())
     }
 
-    /// The partition that a message goes to, where its exchange is a topic's that has partitions and the partition is there;
-    /// and what becomes of those that it is bound to.
+    /// Returns the partition for a message, if its exchange belongs to a partitioned topic and that partition exists.
+    /// Also returns how to treat bound partitions.
     ///
     /// # Errors
     ///
-    /// How many there are, where there is none of the number that is wanted.
+    /// The number of partitions, if `wanted` is out of range.
     pub(crate) fn partition_for(
         &self,
         (host, exchange, key): (&str, &str, &str),
@@ -81,13 +82,14 @@ impl Partitions {
         Ok((topic.in_order.get(partition as usize).copied().flatten(), bound))
     }
 
-    /// A topic has these, in the order of their numbers.
+    /// Sets a topic's partitions, ordered by number.
     pub(crate) fn insert(&mut self, host: &str, topic: &str, in_order: Vec<Partition>) {
         let queues = Arc::new(in_order.iter().flatten().map(|(queue, _)| *queue).collect::<BTreeSet<_>>());
         self.topics.entry(host.to_owned()).or_default().insert(topic.to_owned(), OfTopic { in_order, queues });
     }
 
-    /// Notes where the partition is that has this name, as `partition_name` gives it. Gives its topic, where it is one.
+    /// Updates the location of the partition called `name`, in the format of `partition_name`. Returns its topic, if it
+    /// is a partition.
     pub(crate) fn replace<'a>(&mut self, host: &str, name: &'a str, now: Partition) -> Option<&'a str> {
         let (topic, number) = partition_named(name)?;
         let of_topic = self.topics.get_mut(host)?.get_mut(topic)?;
@@ -100,7 +102,7 @@ impl Partitions {
         Some(topic)
     }
 
-    /// A topic has none any more.
+    /// Forgets a topic's partitions.
     pub(crate) fn remove(&mut self, host: &str, topic: &str) {
         if let Some(topics) = self.topics.get_mut(host) {
             topics.remove(topic);

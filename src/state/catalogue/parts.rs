@@ -1,4 +1,4 @@
-//! The catalogue of another cluster that is too large for one command: it comes in parts, before the cluster is formed of it.
+//! A catalogue to restore that is too large for one command arrives in parts, before the cluster is formed from it.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,24 +9,26 @@ use super::{
     restoration::RestoredFormation,
 };
 
-/// The most bytes of all parts: a snapshot has them, and earlier builds read none of more than 1 GiB.
+/// The maximum total size of the parts: a snapshot contains them, and earlier builds cannot read a snapshot above 1
+/// GiB.
 const MOST_BYTES: usize = 1023 << 20;
 
-/// What has come of another cluster's catalogue.
+/// The parts of another cluster's catalogue received so far.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Parts {
-    /// Of all of it: whoever forms the cluster next may have found another one, whose parts must not be mixed with these.
+    /// The digest of the whole catalogue. The next node to form the cluster may have found a different catalogue, whose
+    /// parts must not be mixed with these.
     digest: String,
     bytes: Vec<u8>,
 }
 
 impl Catalogue {
-    /// How many bytes have come of the catalogue that has this digest.
+    /// Returns how many bytes were received of the catalogue with `digest`.
     pub fn bytes_of_parts(&self, digest: &str) -> usize {
         self.parts.as_ref().filter(|parts| parts.digest == digest).map_or(0, |parts| parts.bytes.len())
     }
 
-    /// Takes what is new of a part. The first of another catalogue takes the place of all that has come.
+    /// Appends the new bytes of a part. The first part of a different catalogue replaces everything received so far.
     pub(crate) fn take_part(&mut self, digest: String, at: u64, bytes: &[u8]) -> Answer {
         if self.is_formed() {
             return Answer::Done;
@@ -47,7 +49,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Begins with what another cluster had, where all of its catalogue has come.
+    /// Forms the cluster from another cluster's catalogue, if all of its parts have arrived.
     pub(crate) fn form_of_parts(&mut self, digest: &str, length: u64, formation: RestoredFormation) -> Answer {
         if self.is_formed() {
             return Answer::Done;

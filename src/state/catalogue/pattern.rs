@@ -2,19 +2,19 @@
 
 use regex::{Regex, RegexBuilder};
 
-/// The most characters of an expression.
+/// The maximum length of an expression, in characters.
 pub(crate) const MOST_CHARACTERS: usize = 1024;
-/// The most bytes of memory of a compiled expression.
+/// The maximum memory of a compiled expression, in bytes.
 const MOST_BYTES: usize = 256 << 10;
-/// What matching may take beside.
+/// The maximum additional memory for matching.
 const MOST_BYTES_TO_MATCH: usize = 256 << 10;
 /// A name that takes more backtracking does not match. Steps are counted, not time, so all nodes agree.
 const MOST_BACKTRACKING: usize = 50_000;
-/// With look-around, the most that the counts of all repetitions may multiply to: steps forward are not counted.
+/// With look-around, the limit on the product of all repetition counts, because forward steps are not counted.
 const MOST_REPETITIONS: usize = 1024;
 const LOOK_AROUND: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
 
-/// Why an expression cannot be one of a permission.
+/// Why an expression is not valid in a permission.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPattern {
     /// It has too many characters.
@@ -31,7 +31,7 @@ pub enum InvalidPattern {
         "it ignores the case of classes with many characters, which takes too long; write those that are meant, such as [a-z0-9_]"
     )]
     TooSlow,
-    /// It is no regular expression.
+    /// It is not a valid regular expression.
     #[error("{0}")]
     Syntax(String),
 }
@@ -50,7 +50,7 @@ pub enum Pattern {
 }
 
 impl Pattern {
-    /// The names that are meant.
+    /// Compiles `expression`.
     pub fn new(expression: &str) -> Result<Self, InvalidPattern> {
         match expression {
             "" => return Ok(Self::Nothing),
@@ -120,9 +120,10 @@ impl Pattern {
     }
 }
 
-/// Whether an expression ignores the case of classes that may have many characters. For that each character of a class is
-/// looked up when the expression is compiled: the five of `[ -\u{10fffd}]` cost milliseconds, those of a whole user minutes of a
-/// thread. Classes such as `[a-z]`, `[^.]` or `\d` have few to look up. In doubt, as where a bracket is escaped, there are many.
+/// Whether an expression ignores case in character classes that may be large. Compiling that looks up every character
+/// of the class: the five characters `[ -\u{10fffd}]` cost milliseconds, and all of a user's expressions minutes of a
+/// thread. Classes such as `[a-z]`, `[^.]` or `\d` need few lookups. In doubt, as with an escaped bracket, a class
+/// counts as large.
 fn ignores_case_of_many(expression: &str) -> bool {
     let has = |part: &str| expression.contains(part);
     let is_flag = |flag: &char| flag.is_ascii_alphabetic() || *flag == '-';
@@ -133,13 +134,13 @@ fn ignores_case_of_many(expression: &str) -> bool {
     let has_classes = ["[", "\\p", "\\P"].into_iter().any(has);
     let has_many = !expression.is_ascii()
         || ["\\p", "\\P", "\\x", "\\u", "\\U", "\\w", "\\W", "\\D", "\\S", "[:^"].into_iter().any(has)
-        // All that a class leaves out is in the one around it.
+        // A nested negated class adds all characters that it does not list to the enclosing class.
         || (has("[^") && expression.matches('[').count() > 1);
-    // With x, flags may stand apart from their bracket.
+    // With the `x` flag, flags may be separated from their bracket.
     has_classes && (has_flag('x') || (has_flag('i') && has_many))
 }
 
-/// Returns whether an expression may have look-around. In doubt, as where a bracket is escaped, it may.
+/// Returns whether an expression may have look-around. In doubt, as with an escaped bracket, returns true.
 pub(crate) fn may_look_around(expression: &str) -> bool {
     LOOK_AROUND.iter().any(|opening| expression.contains(opening))
 }

@@ -1,6 +1,6 @@
 //! Which nodes hold which shards, and lead them.
 //!
-//! What is decided here is only what is wanted; the leaders of the shards make it so, one shard at a time each.
+//! This only decides the desired placement. The shards' leaders reconcile it, each one shard at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,18 @@ use super::{
     zones::LEVEL_OF_MAJORITIES,
 };
 
-/// The level from which on shards go into as many zones as there are whenever the nodes change, and not only with a node's zone.
+/// From this level on, shards are spread over as many zones as possible whenever the nodes change, not only when a
+/// node's zone is set.
 pub const LEVEL_OF_SPREADING: u32 = 6;
 
-/// Shards made for each number of mirrors that is in use.
+/// How many shards are created for each mirror count in use.
 const SHARDS_IN_POOL: usize = 12;
-/// The number of no node.
+/// A number that no node has.
 const NO_NODE: u64 = 0;
 
 impl Catalogue {
-    /// The shard for a new queue: of those with this many mirrors, the one with the fewest queues. Makes them where there
-    /// are none.
+    /// Picks the shard for a new queue: the one with the fewest queues in the pool for `mirrors`. Creates the pool if
+    /// necessary.
     pub(crate) fn shard_for(&mut self, mirrors: u8) -> Option<u32> {
         let wanted = usize::from(mirrors.max(1));
         self.keep_nodes_for(wanted);
@@ -35,17 +36,17 @@ impl Catalogue {
         pool.map(|(id, _)| *id).min_by_key(|id| (self.queues_in_shard.get(id).map_or(0, BTreeSet::len), *id))
     }
 
-    /// How many mirrors a new queue gets that asks for so many.
+    /// Returns how many mirrors a new queue gets if it asks for `wanted`.
     pub(crate) fn pool_for(&self, wanted: usize) -> usize {
         let homes = self.homes().count();
-        // Shards have more mirrors than there are nodes only where most of those were lost. A queue waits with them for others
-        // to come in: with fewer mirrors, it would have fewer for good.
+        // Shards only have more mirrors than there are nodes after most nodes were lost. A queue waits with these
+        // shards for new nodes to join: if it got fewer mirrors now, that would be permanent.
         let pools = self.records.shards.values().map(|shard| usize::from(shard.mirrors));
         let waiting = pools.filter(|pool| wanted > homes && *pool > homes).min_by_key(|pool| pool.abs_diff(wanted));
         waiting.unwrap_or(wanted.min(homes))
     }
 
-    /// Makes a pool of shards, spread evenly over the nodes, each over as many zones as there are.
+    /// Creates a pool of shards, spread evenly over the nodes, each over as many zones as possible.
     fn make_pool(&mut self, mirrors: usize) {
         let nodes: Vec<u64> = self.homes().collect();
         for turn in 0..SHARDS_IN_POOL {
@@ -62,10 +63,10 @@ impl Catalogue {
         }
     }
 
-    /// Nodes for a shard, over as many zones as there are, and the one that is to lead it: with each turn another one.
+    /// Picks a shard's nodes, in as many zones as possible, and its preferred leader, which rotates with `turn`.
     pub(crate) fn spread(&self, nodes: &[u64], turn: usize, mirrors: usize) -> Option<(BTreeSet<u64>, u64)> {
         let mut nodes = nodes.to_vec();
-        // A whole round of turns ends where the next one begins: it has been so from the first version on.
+        // Each round of turns starts at the node where the previous one ended, as it has since the first version.
         let by = (turn - turn.checked_div(nodes.len())?) % nodes.len();
         nodes.rotate_left(by);
         let mut chosen: Vec<u64> = Vec::new();
@@ -85,9 +86,9 @@ impl Catalogue {
         Some((self.first_of(&chosen, mirrors), preferred))
     }
 
-    /// The nodes that may begin a shard: none once it has had a leader. Those that it was made with, or who has their places
-    /// by now: who came in the place of another has no data, and nor had that one of a shard that never began. Where nobody
-    /// is left, those that it is placed on.
+    /// Returns the nodes that may bootstrap a shard; none once it has had a leader. These are its initial voters or
+    /// their replacements: a replacement has no data, but neither had its predecessor if the shard never started. If
+    /// none of them is left, returns the nodes that the shard is placed on.
     pub fn first_voters(&self, shard: &ShardRecord) -> BTreeSet<u64> {
         if shard.begun {
             return BTreeSet::new();
@@ -101,7 +102,8 @@ impl Catalogue {
         if voters.is_empty() { shard.placed_on.clone() } else { voters }
     }
 
-    /// Takes a node in. One of its ordinal that was there before is replaced by it; where there was none, it gets its share.
+    /// Adds a node. It replaces an existing node with the same ordinal; if there is none, it gets its share of the
+    /// shards.
     pub(crate) fn add_node(&mut self, node: NodeRecord) -> Answer {
         if let Some((id, _)) = self.records.nodes.iter().find(|(_, known)| known.uuid == node.uuid) {
             return Answer::Node { id: *id };
@@ -137,7 +139,7 @@ impl Catalogue {
         Answer::Node { id }
     }
 
-    /// Notes where a node is. Shards that are in fewer zones by that than they could be go elsewhere.
+    /// Sets a node's zone, and moves replicas of shards that now span fewer zones than they could.
     pub(crate) fn set_zone(&mut self, ordinal: u32, zone: String) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return no_broker(ordinal) };
         let Some(record) = self.records.nodes.get_mut(&node).filter(|record| record.zone.as_ref() != Some(&zone))
@@ -150,7 +152,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Empties a node, or lets it have its share again.
+    /// Drains a node, or cancels the drain and gives it its share again.
     pub(crate) fn set_draining(&mut self, ordinal: u32, draining: bool) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return no_broker(ordinal) };
         if !draining {
@@ -180,7 +182,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// A node that was emptied goes for good.
+    /// Permanently removes a drained node.
     pub(crate) fn remove_node(&mut self, ordinal: u32) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return Answer::Done };
         let held = self.records.shards.values().filter(|shard| shard.placed_on.contains(&node)).count();
@@ -194,8 +196,8 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Has shards held by as many nodes as they were made with, as far as there are any: with most nodes, they may have lost most
-    /// of those.
+    /// Places each shard on as many nodes as it was created with, as far as nodes are available. After the loss of most
+    /// nodes, a shard may have lost most of its replicas.
     pub(crate) fn fill_places(&mut self) {
         let lacks = |shard: &ShardRecord| shard.placed_on.len() < usize::from(shard.mirrors);
         let few: Vec<u32> = self.records.shards.iter().filter(|(_, shard)| lacks(shard)).map(|(id, _)| *id).collect();
@@ -208,16 +210,16 @@ impl Catalogue {
         }
     }
 
-    /// A node is none any more: what was its own goes with it.
+    /// Marks a node as replaced, and removes its exclusive queues.
     pub(crate) fn give_up(&mut self, node: u64) {
         if let Some(record) = self.records.nodes.get_mut(&node) {
             record.replaced = true;
         }
-        // Leaders delete them in the shards, as they match their queues with the catalogue's.
+        // The shards' leaders delete these queues when they reconcile with the catalogue.
         self.remove_exclusive(|owner| owner.node == node);
     }
 
-    /// A node by its place in the StatefulSet.
+    /// Returns the node with this StatefulSet ordinal.
     pub fn node_of(&self, ordinal: u32) -> Option<u64> {
         let mut nodes = self.records.nodes.iter().filter(|(_, node)| !node.replaced);
         nodes.find(|(_, node)| node.ordinal == ordinal).map(|(id, _)| *id)
@@ -233,13 +235,13 @@ impl Catalogue {
         self.records.nodes.get(&node).and_then(|node| node.zone.as_deref())
     }
 
-    /// In how many zones these nodes are; one without a zone is in one of its own.
+    /// Returns how many zones `nodes` span. A node without a zone counts as its own zone.
     pub(crate) fn zones(&self, nodes: &BTreeSet<u64>) -> usize {
         let named: BTreeSet<&str> = nodes.iter().filter_map(|node| self.zone(*node)).collect();
         named.len() + nodes.iter().filter(|node| self.zone(**node).is_none()).count()
     }
 
-    /// How many shards each node is to hold, of those that may hold any.
+    /// Returns how many shards are placed on each eligible node.
     pub(crate) fn loads(&self) -> BTreeMap<u64, usize> {
         let mut loads: BTreeMap<u64, usize> = self.homes().map(|node| (node, 0)).collect();
         for node in self.records.shards.values().flat_map(|shard| &shard.placed_on) {
@@ -250,7 +252,7 @@ impl Catalogue {
         loads
     }
 
-    /// How many shards each node is to lead, of those that may hold any.
+    /// Returns how many shards prefer each eligible node as their leader.
     fn leads(&self) -> BTreeMap<u64, usize> {
         let mut leads: BTreeMap<u64, usize> = self.homes().map(|node| (node, 0)).collect();
         for shard in self.records.shards.values() {
@@ -261,14 +263,14 @@ impl Catalogue {
         leads
     }
 
-    /// The nodes of a shard after a replica of it went elsewhere.
+    /// Returns a shard's nodes after moving its replica on `from` to `to`.
     fn moved(shard: &ShardRecord, from: u64, to: u64) -> BTreeSet<u64> {
         let others = shard.placed_on.iter().filter(|node| **node != from);
         others.copied().chain([to]).collect()
     }
 
-    /// Where a shard's replica on `from` would best go, but for some nodes: where the shard is safest, and to who has the
-    /// least: from [`LEVEL_OF_POOLS`] on of its pool, and then of all.
+    /// Returns the best new node, outside `but`, for a shard's replica on `from`. Prefers the safest placement, then
+    /// (from [`LEVEL_OF_POOLS`] on) the fewest shards of that pool, then the fewest shards overall.
     pub(crate) fn replacement(&self, shard: u32, from: u64, but: &BTreeSet<u64>) -> Option<u64> {
         let shard = self.records.shards.get(&shard)?;
         let free = self.loads().into_iter().filter(|(node, _)| !shard.placed_on.contains(node) && !but.contains(node));
@@ -290,7 +292,7 @@ impl Catalogue {
         }
     }
 
-    /// A node is back. Where it has less than its share, as others took its places while a cluster was restored, it gets that.
+    /// Rebalances if a returning node has less than its share, because others took over its replicas during a restore.
     pub(crate) fn give_share_back(&mut self, node: u64) {
         let loads = self.loads();
         let most = loads.values().copied().max().unwrap_or(0);
@@ -299,13 +301,14 @@ impl Catalogue {
         }
     }
 
-    /// Moves replicas and leaders until every node has about as many as every other. No shard is less safe by that; from
-    /// [`LEVEL_OF_SPREADING`] on each is in as many zones as there are, and from [`LEVEL_OF_MAJORITIES`] on none has too many in one.
+    /// Moves replicas and leaders until all nodes have about equally many. No shard becomes less safe. From
+    /// [`LEVEL_OF_SPREADING`] on, each spans as many zones as possible, and from [`LEVEL_OF_MAJORITIES`] on, none has
+    /// too many mirrors in one zone.
     pub(crate) fn rebalance(&mut self) {
         if self.is_to_spread() {
             self.spread_over_zones();
         }
-        // Each step makes the loads more even, those of a pool before those in all, so there is an end.
+        // Each step improves the balance, first per pool and then overall, so the loop terminates.
         while let Some((shard, from, to)) = self.replica_to_move() {
             self.move_replica(shard, from, to);
         }
@@ -316,8 +319,9 @@ impl Catalogue {
         }
     }
 
-    /// Whether a shard is in fewer zones than it could be. Not while a node's zone is unknown, as when it has just come in: it
-    /// would count as a zone of its own, and get every such shard. Zones are only counted: every node asks several times a second.
+    /// Whether any shard spans fewer zones than it could. False while a node's zone is unknown, as just after it joins:
+    /// it would count as its own zone, and get every such shard. This only counts zones, because every node calls it
+    /// several times a second.
     pub fn could_be_spread(&self) -> bool {
         let there_are = self.zones(&self.homes().collect());
         let lacks_one = |shard: &ShardRecord| self.zones(&shard.placed_on) < shard.placed_on.len().min(there_are);
@@ -329,7 +333,7 @@ impl Catalogue {
             || (self.level >= LEVEL_OF_MAJORITIES && self.has_a_crowded_shard())
     }
 
-    /// Rebalances only where that makes shards safer.
+    /// Rebalances only if that makes shards safer.
     pub(crate) fn keep_spread(&mut self) {
         if self.is_to_spread() {
             self.rebalance();
@@ -337,13 +341,14 @@ impl Catalogue {
     }
 
     fn spread_over_zones(&mut self) {
-        // Each step puts a shard into more zones, or into as many with a mirror less too many, and changes no other: there is an end.
+        // Each step gives one shard more zones, or as many zones and one excess mirror fewer. It changes no other
+        // shard, so the loop terminates.
         while let Some((shard, from, to)) = self.replica_to_spread() {
             self.move_replica(shard, from, to);
         }
     }
 
-    /// A replica with which its shard would be safer, were it elsewhere.
+    /// Finds a replica move that makes its shard safer.
     fn replica_to_spread(&self) -> Option<(u32, u64, u64)> {
         self.records.shards.iter().find_map(|(id, shard)| {
             let safety = self.safety_of(shard);
@@ -362,7 +367,7 @@ impl Catalogue {
         uneven(&self.loads()).into_iter().find_map(|(from, to)| self.replica_that_fits(from, to, |_| true))
     }
 
-    /// A replica of one of the shards that are `wanted`, which can go from one node to the other and leave it no less safe.
+    /// Finds a `wanted` shard whose replica can move from `from` to `to` without making the shard less safe.
     pub(crate) fn replica_that_fits(
         &self,
         from: u64,
@@ -389,7 +394,8 @@ impl Catalogue {
     }
 }
 
-/// From whom to whom something could go to make these more even: who has the most first, to who has the least first.
+/// Returns the (source, target) node pairs for moves that would improve the balance: most loaded source first, then
+/// least loaded target first.
 pub(crate) fn uneven(loads: &BTreeMap<u64, usize>) -> Vec<(u64, u64)> {
     let mut by_load: Vec<(usize, u64)> = loads.iter().map(|(node, load)| (*load, *node)).collect();
     by_load.sort_unstable();

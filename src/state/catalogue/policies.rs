@@ -13,27 +13,27 @@ use crate::{
 };
 
 const MOST_POLICIES: usize = 1024;
-/// A queue's name may be matched with all of these while the catalogue is locked.
+/// The limit per virtual host: a queue's name may be matched against all of its policies while the catalogue is locked.
 const MOST_OF_A_HOST: usize = 256;
-/// Of those, the ones that may backtrack.
+/// The limit per virtual host on policies whose pattern may backtrack.
 const MOST_WITH_LOOK_AROUND: usize = 16;
-/// The memory that a policy takes with a common pattern, about.
+/// The approximate memory use of a policy with a typical pattern.
 const POLICY_BYTES: u64 = 8 << 10;
 
-/// The policies of one virtual host. This stays when the last one goes, for the revision.
+/// The policies of one virtual host. This record outlives the last policy, to keep the revision.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HostPolicies {
     pub(crate) revision: u64,
-    /// The one that wins first.
+    /// Highest precedence first.
     ranked: Vec<PolicyRecord>,
 }
 
-/// A policy as it is kept.
+/// The stored form of a policy.
 #[derive(Serialize, Deserialize)]
 pub struct PolicyRecord {
     /// The policy.
     pub policy: Policy,
-    /// The cluster's spec has put it, and only that changes it.
+    /// It comes from the cluster's spec, and only the spec may change it.
     pub managed: bool,
     #[serde(skip)]
     compiled: OnceLock<Pattern>,
@@ -76,7 +76,7 @@ impl Catalogue {
         self.extensions.policies.get(wanted.0)?.ranked.iter().find(|record| identity(&record.policy) == wanted)
     }
 
-    /// Returns the answer where a policy is as wanted already, or cannot be put.
+    /// Returns the answer if the policy is unchanged or cannot be set.
     pub(crate) fn unless_policy_changes(&self, policy: &Policy) -> Option<Answer> {
         if !self.records.virtual_hosts.contains_key(&policy.virtual_host) {
             return Some(no_virtual_host(&policy.virtual_host));
@@ -91,7 +91,7 @@ impl Catalogue {
         }
     }
 
-    /// Returns the answer where a policy is gone already, or may not be deleted.
+    /// Returns the answer if the policy does not exist or may not be deleted.
     pub(crate) fn unless_policy_goes(&self, wanted: (&str, PolicyKind, &str)) -> Option<Answer> {
         let Some(current) = self.policy(wanted) else { return Some(Answer::Done) };
         current.managed.then(|| is_managed("policy", &current.policy.name))
@@ -137,7 +137,7 @@ impl Catalogue {
         self.named_bytes = self.named_bytes.saturating_sub(before - of_host.bytes());
     }
 
-    /// Renews what follows from policies, after some have changed.
+    /// Refreshes the state derived from policies after a change.
     pub(crate) fn index_policies(&mut self) {
         self.configurations.lock().clear();
         let has_alternate = self.policies().any(|record| record.policy.alternate().is_some());
@@ -145,7 +145,7 @@ impl Catalogue {
     }
 }
 
-/// Checks that a cluster may have so many policies. A later one replaces an earlier one of its identity.
+/// Checks the limits on the number of policies. A later policy replaces an earlier one with the same identity.
 pub(crate) fn check_numbers<'a>(policies: impl Iterator<Item = &'a Policy>) -> Result<(), String> {
     let mut all = BTreeMap::new();
     all.extend(policies.map(|policy| (identity(policy), policy)));

@@ -64,7 +64,7 @@ pub struct Policy {
     pub alternate_exchange: Option<String>,
 }
 
-/// What a policy is looked for.
+/// The kind of object for which a policy is looked up.
 #[derive(Clone, Copy)]
 pub(crate) enum Object {
     Exchange,
@@ -112,7 +112,7 @@ impl Policy {
     ///
     /// # Errors
     ///
-    /// A sentence, where the key is not supported or the value does not fit it.
+    /// An error message, if the key is not supported or the value is invalid for it.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         let invalid = || format!("'{value}' is no valid value for {key}");
         let count = || value.parse::<u64>().map(Some).map_err(|_| invalid());
@@ -141,7 +141,7 @@ impl Policy {
         self.alternate_exchange.as_deref()
     }
 
-    /// A classic queue passes over a whole policy that has a key of quorum queues, as in RabbitMQ.
+    /// A classic queue ignores a whole policy that has a quorum-only key, as in RabbitMQ.
     pub(crate) fn is_for(&self, object: Object) -> bool {
         let needs_quorum = self.attributes.delivery_limit.is_some() || self.attributes.dead_letter_strategy.is_some();
         match (object, self.apply_to) {

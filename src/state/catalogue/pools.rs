@@ -1,15 +1,16 @@
-//! Each node has its share of each pool: of the shards with one number of mirrors.
+//! Balances each pool over the nodes. A pool is the set of shards with the same number of mirrors.
 //!
-//! Pools differ in what they hold, so to count all shards alike is not enough: one node can get all of a pool that way.
+//! Pools hold different data, so balancing the total shard count is not enough: one node could get a whole pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Catalogue, placement::uneven, records::ShardRecord};
 
-/// The level from which on nodes are made even within each pool, and only then in all.
+/// From this level on, nodes are balanced within each pool first, and then overall.
 pub const LEVEL_OF_POOLS: u32 = 7;
 
-/// So many shards of a pool may a node have more than another, and no cluster loses its way back for that: new pools often do.
+/// A node may have this many more shards of a pool than another, without the cluster giving up its ability to downgrade
+/// to fix that. New pools are often that uneven.
 const TOLERATED: usize = 2;
 
 impl Catalogue {
@@ -17,7 +18,7 @@ impl Catalogue {
         self.records.shards.values().map(|shard| shard.mirrors).collect()
     }
 
-    /// How many shards of a pool a node is to hold.
+    /// Returns how many shards of `pool` are placed on `node`.
     pub(crate) fn load_in(&self, pool: u8, node: u64) -> usize {
         self.records.shards.values().filter(|shard| shard.mirrors == pool && shard.placed_on.contains(&node)).count()
     }
@@ -26,19 +27,21 @@ impl Catalogue {
         self.homes().map(|node| (node, self.load_in(pool, node))).collect()
     }
 
-    /// Whether there are several pools, and one is much less even than zones allow. With one, the level changes nothing.
+    /// Whether there are several pools, and one is much less balanced than the zones allow. With a single pool, the
+    /// level changes nothing.
     pub fn has_an_uneven_pool(&self) -> bool {
         self.pools().len() > 1 && self.replica_to_even(TOLERATED).is_some()
     }
 
-    /// Rebalances only where a pool is uneven.
+    /// Rebalances only if a pool is uneven.
     pub(crate) fn keep_pools_even(&mut self) {
         if self.level >= LEVEL_OF_POOLS && self.has_an_uneven_pool() {
             self.rebalance();
         }
     }
 
-    /// A replica that makes its pool more even by going elsewhere; or else the loads in all, and its pool no less so.
+    /// Finds a replica move that improves its pool's balance, or else one that improves the overall balance without
+    /// worsening the pool's.
     pub(crate) fn replica_to_move_by_pool(&self) -> Option<(u32, u64, u64)> {
         self.replica_to_even(1).or_else(|| {
             uneven(&self.loads()).into_iter().find_map(|(from, to)| {
@@ -49,7 +52,7 @@ impl Catalogue {
         })
     }
 
-    /// A replica that could go to a node which has fewer of its pool, by more than `slack`.
+    /// Finds a replica that can move to a node whose shard count in that pool is lower by more than `slack`.
     fn replica_to_even(&self, slack: usize) -> Option<(u32, u64, u64)> {
         self.pools().into_iter().find_map(|pool| {
             let pairs = uneven(&self.loads_in(pool)).into_iter();

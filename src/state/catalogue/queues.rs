@@ -10,7 +10,7 @@ use crate::{
     equivalence::arguments_differ,
 };
 
-/// A queue that is no log, as a client declares it.
+/// A client's declaration of a queue that is not a log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSpec {
     /// Its name.
@@ -19,17 +19,17 @@ pub struct QueueSpec {
     pub durable: bool,
     /// It is deleted when its last consumer goes.
     pub auto_delete: bool,
-    /// The session that has it for itself.
+    /// The owning session, if the queue is exclusive.
     pub exclusive: Option<Owner>,
-    /// Its replicas; the cluster's default where none is given.
+    /// The number of replicas; `None` for the cluster's default.
     pub mirrors: Option<u8>,
     /// Its arguments.
     pub arguments: QueueAttributes,
 }
 
 impl Command {
-    /// Returns the declaration of a queue without its only argument, where that is the type. Clients could state a type before
-    /// level 9, so this is for a cluster that cannot be raised just now.
+    /// Returns a queue declaration without its arguments, if the queue type is the only one. Clients could state a type
+    /// before level 9, so this is for a cluster whose level cannot be raised right now.
     pub fn without_queue_type(&self) -> Option<Self> {
         let Self::DeclareQueueWithArguments { virtual_host, queue } = self else { return None };
         let QueueSpec { name, durable, auto_delete, exclusive, mirrors, arguments } = (**queue).clone();
@@ -66,7 +66,7 @@ impl Catalogue {
         answer
     }
 
-    /// Returns the answer to a declaration that makes no queue.
+    /// Returns the answer to a declaration, unless it would create a queue.
     pub(crate) fn unless_queue_is_new(&self, host: &str, wanted: &QueueSpec) -> Option<Answer> {
         let name = wanted.name.as_str();
         let Some(current) = self.queue(host, name) else { return self.over_queue_limit(host, [name]) };

@@ -1,5 +1,5 @@
-//! What is kept. These are in logs and snapshots, by position (postcard): fields are only ever added at the end, with a new
-//! command or snapshot version.
+//! The catalogue's stored records. Logs and snapshots encode them by position (postcard): fields are only ever added at
+//! the end, with a new command or snapshot version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +21,12 @@ pub struct NodeRecord {
     pub version: String,
     /// The number of its last start: a higher one each time.
     pub run: u64,
-    /// Another node has taken its place: it is to be taken out of every group, and then forgotten.
+    /// Another node has replaced it. It must be removed from every group, and then forgotten.
     pub replaced: bool,
 }
 
 impl NodeRecord {
-    /// For tests: a node at this place, in no zone, that has started once.
+    /// For tests: a node with `ordinal` and no zone, which has started once.
     pub fn at(ordinal: u32) -> Self {
         Self { ordinal, uuid: ordinal.to_string(), zone: None, version: String::new(), run: 1, replaced: false }
     }
@@ -35,27 +35,27 @@ impl NodeRecord {
 /// A shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardRecord {
-    /// Replicas that it was made with.
+    /// The number of replicas that it was created with.
     pub mirrors: u8,
-    /// The voters that it was made with; only they may begin it, and only while `begun` is false.
+    /// The initial voters. Only they may bootstrap it, and only while `begun` is false.
     pub first_voters: BTreeSet<u64>,
     /// It has had a leader.
     pub begun: bool,
-    /// The nodes that are to hold it.
+    /// The nodes that should hold its replicas.
     pub placed_on: BTreeSet<u64>,
-    /// The node that leads it when all is well.
+    /// The preferred leader.
     pub preferred: u64,
 }
 
 impl ShardRecord {
-    /// The nodes that are to hold it are a majority of as many as it was made with. Where most nodes were lost, others take their
-    /// places as they come in; until then nothing is to be confirmed by fewer.
+    /// Whether `placed_on` is a majority of `mirrors`. After most nodes were lost, new nodes fill their places as they
+    /// join; until then, nothing may be confirmed by fewer.
     pub fn has_places(&self) -> bool {
         is_majority(self.placed_on.len(), usize::from(self.mirrors))
     }
 }
 
-/// Whose an exclusive queue is.
+/// The session that owns an exclusive queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Owner {
     /// The node's number.
@@ -77,7 +77,7 @@ pub struct QueueRecord {
     pub durable: bool,
     /// It is deleted when its last consumer goes.
     pub auto_delete: bool,
-    /// The session that has it for itself.
+    /// The owning session, if the queue is exclusive.
     pub exclusive: Option<Owner>,
 }
 
@@ -106,14 +106,14 @@ pub struct BindingRecord {
 }
 
 impl BindingRecord {
-    /// The memory that it takes on each node, about, beside [that of its key](Self::bytes_of_key).
+    /// Returns its approximate memory use on each node, excluding [that of its key](Self::bytes_of_key).
     pub fn own_bytes(&self) -> u64 {
         const EACH: usize = 512;
         (EACH + self.exchange.len() + self.queue.len() + self.key.len()) as u64
     }
 
-    /// The memory that a key takes in an exchange, about, however many queues are bound by it: each word of a pattern is a
-    /// place in a tree.
+    /// Returns the approximate memory that a key uses in an exchange, however many queues it binds. Each word of a
+    /// pattern is a tree node.
     pub fn bytes_of_key(key: &str) -> u64 {
         const WORD: usize = 384;
         let words = if key.contains(['*', '#']) { key.split('.').count() } else { 0 };
@@ -124,15 +124,16 @@ impl BindingRecord {
 /// A user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRecord {
-    /// An Argon2id hash in PHC form; empty where nobody may log in as this user.
+    /// An Argon2id hash in PHC form; empty if nobody may log in as this user.
     pub password_hash: String,
     /// It may log in only from the broker's own machine.
     pub loopback_only: bool,
 }
 
 impl UserRecord {
-    /// What tells this record from each other one, also of the same password: the beginning of its salt, which is random and
-    /// says nothing of the password. See docs/decisions/0041-brokers-say-which-default-user-they-have.md.
+    /// Returns a stamp that distinguishes this record from all others, even with the same password: the start of its
+    /// salt, which is random and reveals nothing about the password. See
+    /// docs/decisions/0041-brokers-say-which-default-user-they-have.md.
     pub fn stamp(&self) -> String {
         const CHARACTERS: usize = 12;
         // A PHC string ends with `$salt$hash`.
@@ -156,13 +157,13 @@ pub struct TopicSpec {
     pub name: String,
     /// The name of the resource that owns it.
     pub owner_name: String,
-    /// Empty where it awaits its owner, after it was restored.
+    /// The owner's UID; empty while the topic awaits its owner after a restore.
     pub owner_uid: String,
     /// It may take over an exchange or queues that exist.
     pub adopt: bool,
     /// How its exchange routes.
     pub kind: ExchangeKind,
-    /// Its replicas; the cluster's default where none is given.
+    /// The number of replicas; `None` for the cluster's default.
     pub mirrors: Option<u8>,
     /// The bindings.
     pub bindings: Vec<TopicBindingSpec>,
@@ -170,7 +171,7 @@ pub struct TopicSpec {
     pub queues: Vec<TopicQueueSpec>,
 }
 
-/// What is routed to a topic's queues from another exchange.
+/// A binding from another exchange to a topic's queues.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TopicBindingSpec {
     /// The other exchange.
@@ -212,12 +213,12 @@ impl TopicSpec {
     }
 }
 
-/// All that is kept.
+/// The catalogue's stored records.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Records {
     /// Empty until the cluster is formed.
     pub cluster_id: String,
-    /// Replicas of a queue that asks for no number.
+    /// The number of replicas for a queue that does not specify one.
     pub default_mirrors: u8,
     /// The last number that a node got.
     pub next_node: u64,
@@ -237,7 +238,7 @@ pub struct Records {
     pub topics: BTreeMap<(String, String), TopicRecord>,
 }
 
-/// What one virtual host has.
+/// The contents of one virtual host.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct VirtualHostRecords {
     /// The exchanges, by name.
@@ -267,7 +268,7 @@ impl VirtualHostRecords {
 }
 
 impl TopicSpec {
-    /// For tests: one of the owner `o` in `/`, which adopts what is there and has neither bindings nor mirrors of its own.
+    /// For tests: a topic of owner `o` in `/` that adopts existing objects, and sets neither bindings nor mirrors.
     pub fn of(name: &str, kind: ExchangeKind, queues: Vec<TopicQueueSpec>) -> Self {
         Self {
             virtual_host: "/".into(),

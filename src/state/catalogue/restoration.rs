@@ -1,4 +1,4 @@
-//! A cluster that begins with what another one had: the effect of that on the catalogue, and how far it is.
+//! Restoring a cluster from another one's data: the effect on the catalogue, and the progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,41 +14,42 @@ use super::{
 };
 use crate::{LATEST_LEVEL, OUTGROWN};
 
-/// Numbers of queues, and of nodes, that are left out behind the last one that is known: shards may know of some that the
-/// catalogue, which may end earlier, does not. Such queues are deleted. Another node of such a number would be taken for the
-/// one that had it: what it sends would count as sent already.
+/// How many queue and node numbers are skipped after the last known one. The catalogue's log may end earlier than those
+/// of the shards, so they may know numbers that it does not. Such queues are deleted. A new node with such a number
+/// would be mistaken for the old one, and its requests would count as duplicates.
 pub const NUMBERS_LEFT_OUT: u64 = 1 << 20;
 
-/// The level from which on a shard is made again that has lost its majority before it was restored.
+/// From this level on, a shard that loses its majority before it is restored is created again.
 pub const LEVEL_OF_RESTORING_AGAIN: u32 = 4;
 
-/// Up to where a shard is restored.
+/// The point up to which a shard is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Upto {
     /// The entry with this index is the last.
     Index(u64),
-    /// Entries that a leader took before then, in milliseconds since 1970.
+    /// Entries that a leader appended before this time, in milliseconds since 1970.
     Time(u64),
-    /// All there are.
+    /// All entries.
     Latest,
 }
 
-/// Where what a shard had is.
+/// Where to find a shard's data in the archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardSource {
     /// The number that the shard has in the archive.
     pub group: u32,
-    /// The base to begin with; from the beginning of the log where there is none.
+    /// The base to start from; `None` for the beginning of the log.
     pub base: Option<String>,
     /// Where the restore ends.
     pub upto: Upto,
-    /// Of the state then, where that is known; or, as `INDEX@DIGEST`, of that after an earlier entry: see [`ShardSource::split`].
+    /// The digest of the final state, if known; or, as `INDEX@DIGEST`, of the state after an earlier entry: see
+    /// [`ShardSource::split`].
     pub digest: Option<String>,
 }
 
 impl ShardSource {
-    /// What is taken as a whole, with its digest; and the index of its last entry, where there are more behind that, of which only
-    /// what was published is taken.
+    /// Returns the part that is restored in full, with its digest. Also returns the index of its last entry if more
+    /// entries follow, from which only the publishes are restored.
     pub fn split(&self) -> (Self, Option<u64>) {
         let cut = self.digest.as_deref().and_then(|digest| digest.split_once('@'));
         let cut = cut.and_then(|(cut, digest)| Some((cut.parse::<u64>().ok()?, digest)));
@@ -58,18 +59,18 @@ impl ShardSource {
     }
 }
 
-/// What a cluster was made of, and how far it is.
+/// The source and the progress of a cluster's restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restoration {
     /// The folder of the archive.
     pub cluster: String,
-    /// What of it, in words: `backup nightly`.
+    /// A description of what is restored, such as `backup nightly`.
     pub what: String,
-    /// What is damaged or missing is left out.
+    /// Whether damaged or missing data is skipped.
     pub allow_partial: bool,
-    /// Shards that there are to restore.
+    /// The total number of shards to restore.
     pub shards: u32,
-    /// Those that are not restored yet.
+    /// The shards that are not restored yet.
     pub left: BTreeMap<u32, ShardSource>,
     /// What was left out, a sentence each.
     pub missing: Vec<String>,
@@ -77,27 +78,27 @@ pub struct Restoration {
     pub problems: BTreeMap<u32, String>,
 }
 
-/// A cluster to be formed of what another one had.
+/// The parameters for forming a cluster from another one's data.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct RestoredFormation {
     /// The cluster's id.
     pub cluster_id: String,
-    /// Replicas of a queue that asks for no number.
+    /// The number of replicas for a queue that does not specify one.
     pub default_mirrors: u8,
-    /// Its nodes, in order; the first of them has this number, which no node of the other cluster had.
+    /// The number of the first of `nodes`, which are numbered in order. No node of the source cluster had it.
     pub first_node: u64,
     /// The nodes.
     pub nodes: Vec<NodeRecord>,
-    /// Users besides those that there were; of the same name, these count.
+    /// Users to add. They replace restored users of the same name.
     pub users: Vec<(String, UserRecord)>,
-    /// The catalogue that the other cluster had, as its snapshot.
+    /// A snapshot of the source cluster's catalogue.
     pub saved: Vec<u8>,
     /// What is to be restored.
     pub restoration: Restoration,
 }
 
 impl Catalogue {
-    /// Begins with what another cluster had.
+    /// Forms the cluster from another cluster's catalogue.
     pub(crate) fn form_restored(&mut self, formation: RestoredFormation) -> Answer {
         if self.is_formed() {
             return Answer::Done;
@@ -106,7 +107,8 @@ impl Catalogue {
         *self = match machine::read_saved(&formation.saved) {
             Ok(restored) => restored,
             Err(reason) => {
-                // A newer format is of a higher level. Those who know it are formed now: this copy must not get past it.
+                // A newer format implies a higher level. Nodes that know it are formed now, so this copy must not get
+                // past this entry.
                 if reason == OUTGROWN {
                     self.level = LATEST_LEVEL + 1;
                 }
@@ -133,7 +135,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Whoever declares a topic or a user next has it.
+    /// Clears the owners of topics and users. The next resource to declare one owns it.
     fn await_owners(&mut self) {
         for topic in self.records.topics.values_mut() {
             topic.spec.owner_uid.clear();
@@ -141,7 +143,8 @@ impl Catalogue {
         self.users.await_owners();
     }
 
-    /// Places all shards anew. Those of which there is something are made on one node, which fills the others then.
+    /// Places all shards again. A shard with archived data is created on one node, which then replicates it to the
+    /// others.
     fn place_restored(&mut self, default_before: usize, restoration: &Restoration) {
         let homes: Vec<u64> = self.homes().collect();
         let shards: Vec<(u32, usize)> =
@@ -158,7 +161,7 @@ impl Catalogue {
         }
     }
 
-    /// A node is gone, and another has come in its place, which makes what the first was to make of what the archive has.
+    /// Node `instead` has replaced node `gone`, and takes over the shards that `gone` was to restore from the archive.
     pub(crate) fn restore_anew(&mut self, gone: u64, instead: u64) {
         let made_there =
             |shard: &u32| self.records.shards.get(shard).is_some_and(|record| record.first_voters.contains(&gone));
@@ -167,9 +170,10 @@ impl Catalogue {
         lost.into_iter().for_each(|shard| self.make_anew(shard, instead));
     }
 
-    /// A shard has lost its majority for good. Until it counts as restored no client is let in, so the archive has all of it.
+    /// Restarts the restore of a shard that has permanently lost its majority. No client is admitted until it counts as
+    /// restored, so the archive has all of its data.
     pub(crate) fn restore_again(&mut self, shard: u32) -> Answer {
-        // Whatever comes of it: who does not know this command does not get past it.
+        // Raise the level whatever the outcome: a broker that does not know this command cannot get past it.
         self.level = self.level.max(LEVEL_OF_RESTORING_AGAIN);
         let record = self.records.shards.get(&shard).filter(|_| self.source_of(shard).is_some());
         let maker = record.and_then(|it| it.placed_on.get(&it.preferred).or_else(|| it.placed_on.first()).copied());
@@ -179,8 +183,8 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// A shard is made of what the archive has by this node, and as another one: some of an earlier attempt may lie on any node, and
-    /// must not get into it.
+    /// Has node `by` restore a shard from the archive under a new number: any node may have leftovers of an earlier
+    /// attempt, which must not get into it.
     fn make_anew(&mut self, shard: u32, by: u64) {
         self.replace_shard(shard);
         let another = self.records.next_shard;
@@ -194,10 +198,10 @@ impl Catalogue {
         }
     }
 
-    /// Nodes have been away for long. What is not restored yet goes to others, as far as there are any; these shards, which nobody
-    /// leads, are made by others.
+    /// Moves the replicas of unrestored shards off the long-absent nodes in `away`, as far as other nodes are
+    /// available. Other nodes recreate the leaderless shards in `anew`.
     pub(crate) fn restore_without(&mut self, away: &BTreeSet<u64>, anew: &BTreeSet<u32>) -> Answer {
-        // Each step leaves one of them with less, so there is an end.
+        // Each step takes a replica off an absent node, so the loop terminates.
         while let Some((shard, from, to)) = self.place_to_give(away) {
             self.move_replica(shard, from, to);
         }
@@ -212,12 +216,12 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Whether others can have what these nodes are to hold of what is not restored yet.
+    /// Whether another node can take over a replica of an unrestored shard from a node in `away`.
     pub fn has_places_to_give(&self, away: &BTreeSet<u64>) -> bool {
         self.place_to_give(away).is_some()
     }
 
-    /// Shards that are not restored yet, and that only these nodes are to make of what the archive has, though others could.
+    /// Returns the unrestored shards that only `nodes` are assigned to create from the archive, although others could.
     pub fn made_only_by(&self, nodes: &BTreeSet<u64>) -> BTreeSet<u32> {
         let left = self.restoration.iter().flat_map(|restoration| restoration.left.keys().copied());
         let has_others =
@@ -226,7 +230,7 @@ impl Catalogue {
         left.filter(|shard| self.records.shards.get(shard).is_some_and(is_theirs)).collect()
     }
 
-    /// A shard that is not restored yet, one of these nodes, which is to hold it, and another one that could instead.
+    /// Returns an unrestored shard, a node in `away` that it is placed on, and a node that could hold it instead.
     fn place_to_give(&self, away: &BTreeSet<u64>) -> Option<(u32, u64, u64)> {
         let mut left = self.restoration.iter().flat_map(|restoration| restoration.left.keys().copied());
         left.find_map(|shard| {
@@ -235,9 +239,9 @@ impl Catalogue {
         })
     }
 
-    /// Whether a shard that has all of its mirrors may count as restored, after which nobody knows any more where it came from.
-    /// One that is only where it was made waits for all others: until clients are let in it has nothing that the archive has not,
-    /// and is made anew where that node loses its volume.
+    /// Whether a shard that has all its mirrors may count as restored, after which its source is forgotten. A shard
+    /// that exists only on the node that created it waits for all others: until clients are admitted, the archive has
+    /// all its data, and it is recreated if that node loses its volume.
     pub fn may_count_as_restored(&self, shard: u32) -> bool {
         let Some(restoration) = self.restoration.as_ref().filter(|it| it.left.contains_key(&shard)) else {
             return false;
@@ -246,12 +250,12 @@ impl Catalogue {
             || restoration.left.keys().all(|other| self.waits_for_the_rest(*other))
     }
 
-    /// Whether a shard that does not count as restored yet has all that it is to have, and only waits for others.
+    /// Whether a shard that does not count as restored yet is complete, and only waits for other shards.
     pub fn waits_for_the_rest(&self, shard: u32) -> bool {
         self.records.shards.get(&shard).is_some_and(|record| record.begun && is_only_at_its_maker(record))
     }
 
-    /// A shard has all that it had, on all nodes that are to hold it.
+    /// Records that a shard is fully restored on all nodes that it is placed on.
     pub(crate) fn shard_restored(&mut self, shard: u32) -> Answer {
         if let Some(restoration) = &mut self.restoration {
             let left_out = restoration.problems.remove(&shard);
@@ -262,7 +266,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// A shard is not restored yet, or not all of it, for this reason.
+    /// Records why a shard is not restored yet, or only in part.
     pub(crate) fn restore_problem(&mut self, shard: u32, problem: String) -> Answer {
         if let Some(restoration) = self.restoration.as_mut().filter(|restoration| restoration.left.contains_key(&shard))
         {
@@ -274,25 +278,26 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Returns the present history of a shard, as the source of forwarded messages. It is a new one after each restore, also where
-    /// the cluster was given its old id again: a restore leaves out numbers of nodes.
+    /// Returns the current incarnation of a shard, as the source of forwarded messages. Each restore starts a new one,
+    /// even if the cluster reuses its old id, because a restore skips node numbers.
     pub fn incarnation(&self, shard: u32) -> Incarnation {
         let generation = self.records.next_node / NUMBERS_LEFT_OUT;
         Incarnation { cluster: ClusterTag::of(&format!("{}/{generation}", self.records.cluster_id)), shard }
     }
 
-    /// Something of what another cluster had is not there yet.
+    /// Whether any shard is not restored yet.
     pub fn is_restoring(&self) -> bool {
         self.restoration.as_ref().is_some_and(|restoration| !restoration.left.is_empty())
     }
 
-    /// A shard is made of what an archive has, and does not have all of it yet.
+    /// Returns a shard's source in the archive, while it is not fully restored.
     pub fn source_of(&self, shard: u32) -> Option<&ShardSource> {
         self.restoration.as_ref()?.left.get(&shard)
     }
 }
 
-/// Whether a shard has one mirror, on the node that makes it. One that was moved is not made anew where its node is lost.
+/// Whether a shard has one mirror, on the node that creates it. A shard that was moved is not recreated if its node is
+/// lost.
 fn is_only_at_its_maker(shard: &ShardRecord) -> bool {
     shard.mirrors == 1 && shard.placed_on == shard.first_voters
 }

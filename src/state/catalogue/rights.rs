@@ -1,5 +1,5 @@
-//! What users may do, as RabbitMQ has it: by virtual host three regular expressions, for the names of what they may
-//! configure (make and delete), write to, and read from. An expression matches anywhere in the name unless it says where; an
+//! User permissions as in RabbitMQ: three regular expressions per virtual host, for the names that a user may configure
+//! (create and delete), write to, and read from. An expression matches anywhere in the name unless it is anchored; an
 //! empty one matches no name.
 
 use std::{collections::HashMap, fmt, sync::OnceLock};
@@ -9,17 +9,17 @@ use ferrymq_core::Kind;
 pub use crate::pattern::{InvalidPattern, Pattern};
 use crate::{PermissionRecord, TopicPermission, limits::TopicRights};
 
-/// What the default exchange, which has no name, is called in permissions.
+/// The name that permissions use for the unnamed default exchange.
 const DEFAULT_EXCHANGE: &str = "amq.default";
 
-/// What a user wants to do with something.
+/// An operation that a user wants to perform on an exchange or a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
-    /// Make it or delete it.
+    /// Create or delete it.
     Configure,
-    /// Put messages into it; of a queue: bind it.
+    /// Publish to it; for a queue, bind it.
     Write,
-    /// Take messages from it; of an exchange: have them sent to a queue.
+    /// Consume from it; for an exchange, have its messages routed to a queue.
     Read,
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for Permission {
     }
 }
 
-/// What something is called in permissions.
+/// Returns the name that permissions are matched against.
 pub fn known_as(kind: Kind, name: &str) -> &str {
     if kind == Kind::Exchange && name.is_empty() { DEFAULT_EXCHANGE } else { name }
 }
@@ -74,7 +74,7 @@ impl Rights {
         !self.topics.iter().any(|rights| rights.forbids(permission, host, exchange, key))
     }
 
-    /// What it may do on a virtual host, if it may use that at all.
+    /// Returns the user's rights on `host`, or `None` if it has no access.
     pub fn on(&self, host: &str) -> Option<&HostRights> {
         self.compiled.get_or_init(|| self.compile()).get(host)
     }

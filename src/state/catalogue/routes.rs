@@ -7,14 +7,14 @@ use ferrymq_queue::{Exchange, HeaderBinding, HeaderBindings, QueueId};
 
 use crate::{Catalogue, ExtendedBinding, partitions::BoundPartitions, state::target};
 
-/// Comparisons of headers after which a costly match lets a binding change.
+/// After this many header comparisons, a costly match releases the lock so that bindings can change.
 const COMPARISONS_AT_ONCE: usize = 512;
 
-/// A queue, and the shard that it is in: for as long as it lives, or until that shard is lost.
+/// A queue and its shard. A queue stays in its shard for life, unless that shard is lost.
 pub type Target = (QueueId, u32);
 
-/// The bindings of an exchange. They have a lock of their own, which is taken after the catalogue's: a message is matched with
-/// them while others use the catalogue. That waits for this lock when a binding changes, so no costly match holds it.
+/// The bindings of an exchange. They have their own lock, taken after the catalogue's, so matching a message does not
+/// block the catalogue. The catalogue waits for this lock when a binding changes, so no costly match may hold it.
 #[derive(Debug)]
 pub(crate) struct Bindings {
     pub(crate) kind: ExchangeKind,
@@ -31,7 +31,7 @@ struct Extended {
     by_headers: RwLock<HeaderBindings<Hop>>,
 }
 
-/// Where a binding that matches leads.
+/// The destination of a matching binding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hop {
     Queue(Target),
@@ -48,19 +48,19 @@ impl Bindings {
         })
     }
 
-    /// Returns whether the key has come with this.
+    /// Returns whether this added the first binding with `key`.
     pub(crate) fn bind(&self, key: &str, queue: Target) -> bool {
         let mut exchange = self.queues.write().unwrap_or_else(PoisonError::into_inner);
         exchange.bind(key, queue) && exchange.queues_bound_by(key) == 1
     }
 
-    /// Returns whether the key has gone with this.
+    /// Returns whether this removed the last binding with `key`.
     pub(crate) fn unbind(&self, key: &str, queue: Target) -> bool {
         let mut exchange = self.queues.write().unwrap_or_else(PoisonError::into_inner);
         exchange.unbind(key, queue) && exchange.queues_bound_by(key) == 0
     }
 
-    /// A queue is in another shard. No message that is being matched misses it.
+    /// Points a binding at its queue's new shard. No concurrent match misses the queue.
     pub(crate) fn moved(&self, key: &str, (queue, from): Target, to: u32) {
         let mut exchange = self.queues.write().unwrap_or_else(PoisonError::into_inner);
         if exchange.unbind(key, (queue, from)) {
@@ -93,8 +93,8 @@ impl Bindings {
         })
     }
 
-    /// Adds an extended binding, removes it, or has it lead to another shard. A match that is under way does not miss a moved
-    /// queue: it goes through the bindings in order, and a new shard has a higher number.
+    /// Adds an extended binding, removes it, or points it at another shard. A match in progress does not miss a moved
+    /// queue: it visits the bindings in order, and a new shard has a higher number.
     pub(crate) fn rebind(&self, binding: &ExtendedBinding, from: Option<Hop>, to: Option<Hop>) {
         let ExtendedBinding { key, arguments, .. } = binding;
         if arguments.is_empty() {
@@ -117,7 +117,7 @@ impl Bindings {
         }
     }
 
-    /// Returns where the bindings without arguments lead; none where that takes more than the bound.
+    /// Returns the destinations of the matching bindings without arguments, or `None` if matching exceeds `bound`.
     pub(crate) fn hops_by_key(&self, key: &str, bound: Option<usize>) -> Option<Vec<Hop>> {
         let mut hops = self.extended.get().map_or(Some(Vec::new()), |it| matching(&it.by_key, key, bound))?;
         hops.extend(matching(&self.queues, key, bound)?.into_iter().map(Hop::Queue));
@@ -128,7 +128,7 @@ impl Bindings {
         self.extended.get().is_some_and(|it| !read(&it.by_headers).is_empty())
     }
 
-    /// Returns where the bindings with arguments lead; none where that takes more than the bound.
+    /// Returns the destinations of the matching bindings with arguments, or `None` if matching exceeds `bound`.
     pub(crate) fn hops_by_headers(&self, headers: &Headers, bound: Option<usize>) -> Option<Vec<Hop>> {
         let (mut hops, mut after, most) = (Vec::new(), None, bound.unwrap_or(COMPARISONS_AT_ONCE));
         loop {
@@ -139,7 +139,7 @@ impl Bindings {
         }
     }
 
-    /// Returns the alternate exchange by policy, which is looked for once at each revision.
+    /// Returns the alternate exchange set by policy. Calls `find` once per revision.
     pub(crate) fn alternate_at(&self, revision: u64, find: impl FnOnce() -> Option<Arc<str>>) -> Option<Arc<str>> {
         let mut known = self.alternate.lock().unwrap_or_else(PoisonError::into_inner);
         if known.0 != revision {
@@ -158,7 +158,7 @@ pub enum Routed {
     Internal,
     /// To these queues.
     To(Queues),
-    /// To a partition that the topic has not: it has so many.
+    /// The topic does not have the requested partition.
     NoPartition {
         /// The number of partitions.
         partitions: u32,
@@ -168,16 +168,16 @@ pub enum Routed {
 /// The queues that a message goes to, which are found without the catalogue.
 #[derive(Debug)]
 pub struct Queues {
-    /// Those that are bound.
+    /// The exchange's bindings.
     pub(crate) bound: Option<Arc<Bindings>>,
-    /// The one that is named, or the partition.
+    /// The queue that the key names, or the chosen partition.
     pub(crate) one: Option<Target>,
-    /// What becomes of partitions among those that are bound.
+    /// How to treat partitions among the bound queues.
     pub(crate) partitions: BoundPartitions,
 }
 
 impl Queues {
-    /// The same, but for the partition, and for those that are bound in its place.
+    /// Excludes the chosen partition, and any bound partitions that would replace it.
     pub fn without_partition(self) -> Self {
         let partitions = match self.partitions {
             BoundPartitions::InPlace(own) => BoundPartitions::PassedOver(own),
@@ -186,13 +186,14 @@ impl Queues {
         Self { bound: self.bound, one: None, partitions }
     }
 
-    /// Returns all of them for a message with this key, each once. This can take milliseconds, and holds no lock meanwhile.
+    /// Returns all queues for a message with `key`, without duplicates. This can take milliseconds, and holds no lock
+    /// meanwhile.
     pub fn find(&self, key: &str) -> Vec<Target> {
         let bound = self.bound.as_ref().and_then(|bound| matching(&bound.queues, key, None));
         self.with_one(bound.unwrap_or_default())
     }
 
-    /// The same at once, unless the key leads to more than so many places among the patterns.
+    /// Like `find`, but fast: returns `None` if the key visits more than `places` nodes of the pattern tree.
     pub fn find_within(&self, places: usize, key: &str) -> Option<Vec<Target>> {
         let queues =
             self.bound.as_ref().map_or(Some(Vec::new()), |bound| matching(&bound.queues, key, Some(places)))?;
@@ -211,9 +212,9 @@ impl Queues {
 }
 
 impl Catalogue {
-    /// Where a message goes. Of a topic's partitions it is the one that is wanted; else, at a direct exchange, those that are
-    /// bound by the key; else the key's, and where there is no key the next in turn. Costs the same whatever is bound: who may
-    /// not publish is refused before that is looked at.
+    /// Routes a message. Among a topic's partitions it chooses the requested one; else, at a direct exchange, those
+    /// bound by the key; else the key's partition, or round-robin if there is no key. The cost does not depend on the
+    /// bindings: a client that may not publish is refused before they are matched.
     pub fn route(&self, (host, exchange, key): (&str, &str, &str), partition: Option<u32>, turn: &AtomicU32) -> Routed {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Routed::NoExchange };
         if exchange.is_empty() {
@@ -243,7 +244,8 @@ fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
     lock.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Matches a key. Returns none where that takes more places than the bound; without a bound, it releases the lock first.
+/// Matches a key. Returns `None` if that visits more pattern nodes than `bound`. Without a bound, releases the lock
+/// first.
 fn matching<Q: Clone + Ord>(exchange: &RwLock<Exchange<Q>>, key: &str, bound: Option<usize>) -> Option<Vec<Q>> {
     let Some(places) = bound else {
         let begun = read(exchange).begin_match(key);

@@ -1,4 +1,4 @@
-//! The catalogue, and the indexes that follow from its records.
+//! The catalogue, and the indexes derived from its records.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -20,31 +20,32 @@ use super::restoration::Restoration;
 use super::routes::{Bindings, Target};
 use super::users::{DeclaredUsers, UserIndex};
 
-/// What there is. Changed only by [`Catalogue::apply`], on every node alike.
+/// The cluster's metadata. Only [`Catalogue::apply`] changes it, identically on every node.
 #[derive(Default)]
 pub struct Catalogue {
     /// Nodes, shards, virtual hosts, users and topics.
     pub records: Records,
     /// Logs and partitions.
     pub logs: LogRecords,
-    /// Nodes that are being emptied.
+    /// Nodes that are being drained.
     pub draining: BTreeSet<u64>,
     /// Users that somebody declared; the others may do everything.
     pub users: DeclaredUsers,
-    /// What the cluster was made of, where that is a backup.
+    /// The source of the restore, if the cluster was created from a backup.
     pub restoration: Option<Restoration>,
-    /// Shards that are to begin with what is left of another one, in the place of which they are.
+    /// Maps each replacement shard to the shard whose surviving data it must start from.
     pub heirs: BTreeMap<u32, u32>,
-    /// The last level that the cluster was raised to; 0 where it never was.
+    /// The last level that the cluster was raised to; 0 if it never was.
     pub level: u32,
-    /// This copy has seen a queue that is auto-delete and not exclusive. That is not saved, and no command goes by it.
+    /// Whether this copy has seen a non-exclusive auto-delete queue. Not saved, and no command depends on it.
     pub wants_renewal: bool,
-    /// Shards that had no leader yet since most nodes were lost, or the one that was making them of what was left: where no majority
-    /// of one can come back, it goes on with what is left, as a person decided for all of them.
+    /// Shards that have had no leader since the loss of most nodes, or of the node that was rebuilding them from
+    /// surviving data. If such a shard cannot regain a majority, it continues with the surviving data, as a person has
+    /// decided for all of them.
     pub given_up: BTreeSet<u32>,
-    /// Logs that may have lost their ends, and the number up to which each gives none to a new message.
+    /// Logs that may have lost their tails, each with the last message number that it skips.
     pub(crate) skipped: BTreeMap<u64, u64>,
-    /// What has come of the catalogue that the cluster is to begin with; nothing once it is formed.
+    /// The parts received so far of the catalogue to restore; `None` once the cluster is formed.
     pub(crate) parts: Option<Parts>,
     pub(crate) user_index: UserIndex,
     pub(crate) partitions: Partitions,
@@ -59,20 +60,20 @@ pub struct Catalogue {
     pub(crate) sources: BTreeSet<(String, Destination, String)>,
     pub(crate) routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
     names: HashMap<QueueId, (String, String)>,
-    /// The memory that all bindings take, about.
+    /// The approximate memory used by all bindings.
     pub binding_bytes: u64,
-    /// The memory that all exchanges and queues take, about.
+    /// The approximate memory used by all exchanges and queues.
     pub(crate) named_bytes: u64,
     /// The exchanges that each queue is bound to.
     bound_to: BTreeSet<(QueueId, String)>,
-    /// The queues that each session has for itself.
+    /// The exclusive queues of each session.
     exclusive: BTreeSet<(Owner, QueueId)>,
     /// Queues by shard.
     pub(crate) queues_in_shard: HashMap<u32, BTreeSet<u64>>,
 }
 
 impl Catalogue {
-    /// The catalogue of these records.
+    /// Builds a catalogue and its indexes from records.
     pub fn of(records: Records, logs: LogRecords, draining: BTreeSet<u64>, users: DeclaredUsers) -> Self {
         let mut catalogue = Self { logs, draining, users, ..Self::default() };
         for (host, content) in &records.virtual_hosts {
@@ -121,12 +122,12 @@ impl Catalogue {
         self.queues_in_shard.get(&shard).cloned().unwrap_or_default()
     }
 
-    /// The queues that a session has for itself.
+    /// Returns the exclusive queues of a session.
     pub fn queues_of_session(&self, session: Owner) -> impl Iterator<Item = QueueId> {
         self.exclusive.range((session, QueueId::MIN)..=(session, QueueId::MAX)).map(|(_, queue)| *queue)
     }
 
-    /// All queues that sessions have for themselves, and whose each is.
+    /// Returns all exclusive queues with their owners.
     pub fn exclusive_queues(&self) -> impl Iterator<Item = (Owner, QueueId)> {
         self.exclusive.iter().copied()
     }
@@ -156,7 +157,7 @@ impl Catalogue {
 
     /// Removes an exchange and its plain bindings, as a step of [`Self::remove_exchange`].
     pub(crate) fn remove_exchange_record(&mut self, host: &str, name: &str) {
-        // A topic has its exchange made again, and its partitions are there still.
+        // A declared topic gets its exchange recreated, and keeps its partitions.
         if !self.records.topics.contains_key(&(host.to_owned(), name.to_owned())) {
             self.forget_topic_log(host, name);
         }
@@ -196,7 +197,7 @@ impl Catalogue {
         bound.map(|(_, exchange)| exchange.as_str())
     }
 
-    /// Removes a queue and its bindings; exchanges that are to go with their last binding go too.
+    /// Removes a queue and its bindings, and any auto-delete exchange that loses its last binding.
     pub(crate) fn remove_queue(&mut self, host: &str, name: &str) -> Option<QueueRecord> {
         let content = self.records.virtual_hosts.get(host)?;
         let id = QueueId::new(content.queues.get(name)?.id)?;
@@ -263,7 +264,7 @@ impl Catalogue {
         }
     }
 
-    /// Puts all queues of a shard into another one, and routes to them there.
+    /// Moves all queues from shard `from` to shard `to`, and updates their routes.
     pub(crate) fn move_queues(&mut self, from: u32, to: u32) {
         for (host, content) in &mut self.records.virtual_hosts {
             let mut moved = HashMap::new();
@@ -287,7 +288,7 @@ impl Catalogue {
         self.index_all_partitions();
     }
 
-    /// How many queues are bound to an exchange by just this key or pattern.
+    /// Returns how many queues are bound to an exchange with exactly this key or pattern.
     pub(crate) fn queues_bound_by(&self, host: &str, exchange: &str, key: &str) -> usize {
         let route = self.route_of(host, exchange);
         route.map_or(0, |route| route.queues_bound_by(key))

@@ -1,4 +1,4 @@
-//! The attributes that a topic gives its queues. Each declaration replaces them, also one that has none.
+//! The attributes that a topic gives its queues. Each declaration replaces them, even one that has none.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ impl Catalogue {
         answer
     }
 
-    /// Returns whether a topic has given a queue just these attributes.
+    /// Returns whether the attributes that a topic has given `queue` equal `wanted`.
     pub(crate) fn has_topic_attributes(&self, queue: u64, wanted: Option<&QueueAttributes>) -> bool {
         let none = QueueAttributes::default();
         self.extensions.queues.get(&queue).map_or(&none, |rules| &rules.of_topic) == wanted.unwrap_or(&none)
@@ -97,7 +97,8 @@ impl Catalogue {
         {
             return Some(precondition(format!("queue '{name}' belongs to a delayed exchange")));
         }
-        // A topic would count as empty while messages wait in the exchange, and would make it again without its delay.
+        // A topic would count as empty while messages wait in the exchange, and would recreate the exchange without its
+        // delay.
         if self.delay_queue(host, &topic.name).is_some() {
             return Some(precondition(format!(
                 "'{}' is a delayed exchange; give the topic another name, and name the exchange in its bindings",

@@ -1,4 +1,4 @@
-//! The effect of declaring and removing a topic: all of it, or nothing.
+//! Declares and removes topics atomically.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,11 +14,11 @@ use super::{
     records::{BindingRecord, ExchangeRecord, QueueRecord, TopicBindingSpec, TopicRecord, TopicSpec},
 };
 
-/// The most queues of a topic, and the most that it is bound to: each of the queues is bound to each of those.
+/// The maximum number of a topic's queues, and of its bindings: every binding applies to every queue.
 pub const MOST_OF_A_TOPIC: usize = 256;
 
-/// The most differences that a topic's drift names. There can be any number, and an operator that cannot read one topic of the
-/// list looks after none of that cluster.
+/// The maximum number of differences that a topic's drift lists. There can be any number, and an operator that cannot
+/// read one topic in the list reconciles none of that cluster's topics.
 const MOST_NAMED: usize = 8;
 
 impl Catalogue {
@@ -37,7 +37,7 @@ impl Catalogue {
             }
         }
         let wanted = topic.wanted_bindings();
-        // Before any goes: an exchange that goes with its last binding stays for these.
+        // Add bindings before removing any, so that an auto-delete exchange survives for the new ones.
         for binding in &wanted {
             if let Some(queue) = self.queue(&host, &binding.queue).and_then(|queue| QueueId::new(queue.id)) {
                 self.add_binding(&host, binding.clone(), queue);
@@ -56,7 +56,8 @@ impl Catalogue {
                 }
             }
         }
-        // Also those that nobody declared, or a topic that was given up: what its queues get from its exchange is its own.
+        // Also drop bindings that no topic, or an abandoned one, declared: a topic owns all bindings from its exchange
+        // to its queues.
         for binding in self.undeclared_bindings(&topic, &wanted) {
             self.drop_binding(&host, &binding);
         }
@@ -65,7 +66,7 @@ impl Catalogue {
         Answer::Gone { queues: gone }
     }
 
-    /// Checks all before anything changes; gives the earlier declaration.
+    /// Validates everything before any change. Returns the previous declaration.
     fn may_declare(&self, topic: &TopicSpec) -> Result<Option<TopicSpec>, Box<Answer>> {
         let host = &topic.virtual_host;
         if !self.records.virtual_hosts.contains_key(host) {
@@ -124,15 +125,16 @@ impl Catalogue {
         Ok(before.cloned())
     }
 
-    /// Whether the exchange of a topic's binding is there, or comes with the topic.
+    /// Whether the binding's source exchange exists, or is the topic's own.
     fn has_source(&self, topic: &TopicSpec, binding: &TopicBindingSpec) -> bool {
         binding.source == topic.name || self.exchange(&topic.virtual_host, &binding.source).is_some()
     }
 
-    /// What can be declared of a topic now, and the first exchange of its bindings that is not there, which would have all of it
-    /// denied.
+    /// Returns the part of `topic` that can be declared now, and the first missing source exchange, which would get the
+    /// whole declaration denied.
     ///
-    /// While one is missing, the topic keeps the bindings that it has: the one that cannot be made may be meant in their place.
+    /// While a source is missing, the topic keeps its existing bindings: the binding that cannot be created may be
+    /// meant to replace them.
     pub fn without_missing_sources(&self, topic: &TopicSpec) -> (TopicSpec, Option<String>) {
         let Some(missing) = topic.bindings.iter().find(|binding| !self.has_source(topic, binding)) else {
             return (topic.clone(), None);
@@ -144,7 +146,7 @@ impl Catalogue {
         (TopicSpec { bindings, ..topic.clone() }, Some(missing.source.clone()))
     }
 
-    /// Those of a topic's queues that another topic declares, with who does.
+    /// Returns the queues of `topic` that another topic declares, each with that topic's owner.
     fn other_owners<'a>(&'a self, topic: &'a TopicSpec) -> BTreeMap<&'a String, &'a String> {
         let host = &topic.virtual_host;
         let owner_of = |queue: &'a String| {
@@ -154,16 +156,17 @@ impl Catalogue {
         topic.queues.iter().filter_map(|queue| owner_of(&queue.name)).collect()
     }
 
-    /// Who declares one of a topic's queues in another topic, where that queue is missing.
+    /// Returns the owner of another topic that declares one of this topic's queues, if that queue is missing.
     ///
-    /// To be asked before the topic is proposed: the command makes such a queue, and has the same effect in every version.
+    /// Call this before proposing the topic: the command creates such a queue, and must have the same effect in every
+    /// version.
     pub fn owner_of_missing_queue(&self, topic: &TopicSpec) -> Option<String> {
         let mut owners = self.other_owners(topic).into_iter();
         let (_, owner) = owners.find(|(queue, _)| self.queue(&topic.virtual_host, queue).is_none())?;
         Some(owner.clone())
     }
 
-    /// The queues that a topic has, and has not by this declaration.
+    /// Returns the topic's current queues that the declaration `topic` omits.
     pub fn left_out(&self, topic: &TopicSpec) -> Vec<String> {
         let key = (topic.virtual_host.clone(), topic.name.clone());
         let Some(TopicRecord { spec: before }) = self.records.topics.get(&key) else { return Vec::new() };
@@ -171,8 +174,8 @@ impl Catalogue {
         self.own_queues(before).into_iter().filter(|name| !kept.contains(name)).collect()
     }
 
-    /// The queues of a topic that are there. What another topic or a client has made of such a name is not among them, where that
-    /// shows.
+    /// Returns the topic's existing queues. Excludes queues of the same name that another topic or a client created, as
+    /// far as that is detectable.
     pub fn own_queues(&self, topic: &TopicSpec) -> Vec<String> {
         let owners = self.other_owners(topic);
         let is_as_declared = |name: &str| self.queue(&topic.virtual_host, name).is_some_and(|it| self.fits_a_topic(it));
@@ -180,13 +183,14 @@ impl Catalogue {
         own.map(|queue| queue.name.clone()).collect()
     }
 
-    /// Whether a queue is of the kind that a topic makes, and adopts.
+    /// Whether a queue is of the kind that a topic creates or adopts.
     fn fits_a_topic(&self, queue: &QueueRecord) -> bool {
         let is_log = self.logs.queues.contains_key(&queue.id);
         unfit_property(queue).is_none() && !is_log
     }
 
-    /// The bindings that there are of these of a topic's own queues to other exchanges, as the topic declares them.
+    /// Returns the existing bindings that the topic declares from other exchanges to those of its own queues that are
+    /// in `queues`.
     pub fn bindings_from_others(&self, topic: &TopicSpec, queues: &BTreeSet<String>) -> Vec<BindingRecord> {
         let Some(content) = self.records.virtual_hosts.get(&topic.virtual_host) else { return Vec::new() };
         let own: BTreeSet<String> = self.own_queues(topic).into_iter().filter(|name| queues.contains(name)).collect();
@@ -195,7 +199,7 @@ impl Catalogue {
         there.filter(|binding| binding.exchange != topic.name && own.contains(&binding.queue)).cloned().collect()
     }
 
-    /// Whether somebody else has bound a queue of a topic: to another exchange than the topic's, and not as its `bindings` say.
+    /// Whether a topic's queue has a binding that is neither from the topic's exchange nor listed in its `bindings`.
     pub fn is_bound_by_others(&self, topic: &TopicSpec, queue: QueueId) -> bool {
         let Some((host, name, _)) = self.queue_by_id(queue) else { return false };
         let Some(content) = self.records.virtual_hosts.get(host) else { return false };
@@ -207,14 +211,14 @@ impl Catalogue {
         bindings.any(|there| !topic.bindings.iter().any(|own| own.source == there.exchange && own.key == there.key))
     }
 
-    /// Whether a topic is there, and is still of who declared it so.
+    /// Whether the topic exists and still has the owner named in `topic`.
     pub fn has_topic(&self, topic: &TopicSpec) -> bool {
         let record = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));
         record.is_some_and(|record| record.spec.owner_uid == topic.owner_uid)
     }
 
-    /// Whether a topic's exchange is there. That of the next topic of its name is not it, nor what a client has made of that
-    /// name, where that shows.
+    /// Whether the topic's own exchange exists. That of a later topic with the same name does not count, nor does one
+    /// that a client created, as far as that is detectable.
     pub fn has_own_exchange(&self, topic: &TopicSpec) -> bool {
         self.has_topic(topic)
             && self.exchange(&topic.virtual_host, &topic.name) == Some(&exchange_of(topic))
@@ -249,7 +253,7 @@ impl Catalogue {
         }
     }
 
-    /// Bindings of a topic's queues to its exchange that it does not want.
+    /// Returns the bindings from a topic's exchange to its queues that are not in `wanted`.
     fn undeclared_bindings(&self, topic: &TopicSpec, wanted: &BTreeSet<BindingRecord>) -> Vec<BindingRecord> {
         let Some(content) = self.records.virtual_hosts.get(&topic.virtual_host) else { return Vec::new() };
         // Clients may have bound any number of queues to it.
@@ -257,7 +261,7 @@ impl Catalogue {
         bindings.filter(|binding| !wanted.contains(binding)).cloned().collect()
     }
 
-    /// Finds the [drift](Self::drift) of a topic, at the cost of all its bindings.
+    /// Computes the [drift](Self::drift) of a topic. This examines all of its bindings.
     pub(crate) fn compare(&self, topic: &TopicSpec) -> String {
         let host = &topic.virtual_host;
         let (mut wrong, mut more) = (Vec::new(), 0_usize);
@@ -309,7 +313,7 @@ impl Catalogue {
     }
 }
 
-/// The first property of a queue that is not as a topic makes it.
+/// Returns the first property in which `queue` differs from the queues that a topic creates.
 fn unfit_property(queue: &QueueRecord) -> Option<&'static str> {
     let unfit =
         [("durable", !queue.durable), ("auto_delete", queue.auto_delete), ("exclusive", queue.exclusive.is_some())];

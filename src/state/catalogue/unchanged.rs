@@ -1,4 +1,4 @@
-//! Commands of clients that would change nothing, and what they would be answered. No command goes by that.
+//! Detects client commands that would change nothing, and computes their answers. No command's effect depends on this.
 
 use ferrymq_core::QueueAttributes;
 
@@ -10,8 +10,8 @@ use super::{
 };
 
 impl Catalogue {
-    /// What a client's command would be answered now, where it is certain to leave all as it is. That it would raise the
-    /// level does not count, unless that is all it is for.
+    /// Returns the answer that a client's command would get now, if it is certain to change nothing. Raising the level
+    /// does not count as a change, unless that is the command's only purpose.
     pub fn answer_if_unchanged(&self, command: &Command) -> Option<Answer> {
         let found = |queue: &QueueRecord| Answer::Queue { id: queue.id, shard: queue.shard, made: false };
         match command {
@@ -62,7 +62,7 @@ impl Catalogue {
         if if_unused && !self.is_unused(host, name) {
             return Some(denied(Denied::InUse { kind: KindName::Exchange, name: name.to_owned() }));
         }
-        // The partitions of a topic that is nobody's are forgotten with its exchange, also where that has gone before.
+        // Deleting the exchange of an unowned topic also forgets its partitions, even if the exchange is already gone.
         let topic = (host.to_owned(), name.to_owned());
         let forgets = self.logs.topics.contains_key(&topic) && !self.records.topics.contains_key(&topic);
         (self.exchange(host, name).is_none() && !forgets).then_some(Answer::Done)

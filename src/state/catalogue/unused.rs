@@ -1,15 +1,16 @@
-//! Shards of a number of mirrors that no queue has any more. They stay for the next queue, until they keep a node from being emptied.
+//! Shards with a mirror count that no queue uses any more. They are kept for the next queue, until they prevent
+//! draining a node.
 
 use std::collections::BTreeSet;
 
 use super::{Catalogue, command::Answer, zones::LEVEL_OF_MAJORITIES};
 
-/// The level from which on such shards go.
+/// From this level on, unused shards are removed.
 pub const LEVEL_OF_REMOVAL: u32 = 2;
 
 impl Catalogue {
-    /// The shards that would go to let a node be emptied: all of a number of mirrors above the default, where none has a queue, or
-    /// waits for what another one had.
+    /// Returns the shards that may be removed to drain a node: all shards of a mirror count above the default, if none
+    /// of them has a queue or waits for another shard's data.
     pub fn removable_shards(&self) -> BTreeSet<u32> {
         let is_used = |id: u32| {
             self.queues_in_shard.get(&id).is_some_and(|queues| !queues.is_empty())
@@ -24,7 +25,7 @@ impl Catalogue {
         unused.map(|(id, _)| *id).collect()
     }
 
-    /// The shards without which a node could be emptied, where all of them may go; else none.
+    /// Returns the shards that prevent draining a node if all of them may be removed, and otherwise none.
     pub fn unused_in_the_way_of(&self, ordinal: u32) -> BTreeSet<u32> {
         let Some(node) = self.node_of(ordinal) else { return BTreeSet::new() };
         let left = self.homes().filter(|home| *home != node).count();
@@ -33,10 +34,10 @@ impl Catalogue {
         if too_wide.is_subset(&self.removable_shards()) { too_wide } else { BTreeSet::new() }
     }
 
-    /// Empties a node, and removes the shards that are in the way of that: in one step, so that no queue comes into them in between.
-    /// Nodes let go of them as of those that were replaced.
+    /// Drains a node and removes the shards that prevent it, in one step, so that no queue is placed in them in
+    /// between. Nodes drop these shards just like replaced ones.
     pub(crate) fn drain_without_unused(&mut self, ordinal: u32) -> Answer {
-        // Whatever comes of it: who does not know this command does not get past it.
+        // Raise the level whatever the outcome: a broker that does not know this command cannot get past it.
         self.level = self.level.max(LEVEL_OF_REMOVAL);
         for shard in self.unused_in_the_way_of(ordinal) {
             self.records.shards.remove(&shard);
@@ -45,8 +46,9 @@ impl Catalogue {
         self.set_draining(ordinal, true)
     }
 
-    /// Has as many of the nodes that are being emptied stay as a new queue needs for all of its mirrors: had it come a moment
-    /// earlier, they would not have been emptied. From [`LEVEL_OF_MAJORITIES`] on those with the lowest ordinals, which go last.
+    /// Cancels the drain of as many nodes as a new queue needs for all its mirrors: had the queue come a moment
+    /// earlier, they would not have been drained. From [`LEVEL_OF_MAJORITIES`] on, keeps the lowest ordinals, which are
+    /// removed last.
     pub(crate) fn keep_nodes_for(&mut self, mirrors: usize) {
         let lacking = mirrors.saturating_sub(self.homes().count());
         if self.level >= LEVEL_OF_REMOVAL && (1..=self.draining.len()).contains(&lacking) {

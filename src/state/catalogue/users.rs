@@ -1,7 +1,7 @@
-//! Users that somebody declared, and what each of them may do.
+//! Declared users and their permissions.
 //!
-//! The other users, those that a cluster is formed with and the one that replaces them, have nobody who declares them, and may do
-//! everything.
+//! The other users are those that a cluster is formed with, and the one that replaces them. They are not declared, and
+//! may do everything.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -39,18 +39,18 @@ pub struct UserSpec {
     pub name: String,
     /// The name of the resource that owns it.
     pub owner_name: String,
-    /// Empty where it is nobody's any more.
+    /// The owner's UID; empty if the user no longer has an owner.
     pub owner_uid: String,
-    /// What its owner calls this state of the password.
+    /// The owner's version tag for the current password.
     pub password_version: String,
-    /// At most one a virtual host.
+    /// At most one per virtual host.
     pub permissions: Vec<PermissionRecord>,
 }
 
-/// A declared user, as it is kept.
+/// The stored form of a declared user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct DeclaredUser {
-    /// Tells it from one of the same name before it or after it.
+    /// Distinguishes it from an earlier or later user of the same name.
     number: u64,
     spec: UserSpec,
 }
@@ -63,12 +63,12 @@ pub struct DeclaredUsers {
 }
 
 impl DeclaredUsers {
-    /// None ever was.
+    /// Whether no user was ever declared.
     pub(crate) fn is_untouched(&self) -> bool {
         self.last == 0
     }
 
-    /// Nobody's from now on, until somebody declares them.
+    /// Leaves all users without an owner until they are declared again.
     pub(crate) fn await_owners(&mut self) {
         for user in self.by_name.values_mut() {
             user.spec.owner_uid.clear();
@@ -76,32 +76,32 @@ impl DeclaredUsers {
     }
 }
 
-/// What a user is at this moment.
+/// The current status of a user.
 #[derive(Clone)]
 pub enum Standing {
-    /// There is none of that name.
+    /// No user has that name.
     Gone,
     /// It may do everything.
     Everything,
     /// It was declared.
     Declared {
-        /// Tells it from an earlier or later user of that name.
+        /// Distinguishes it from an earlier or later user of the same name.
         number: u64,
         /// What it may do.
         rights: Arc<Rights>,
     },
 }
 
-/// What follows from the declared users.
+/// State derived from the declared users.
 #[derive(Default)]
 pub(crate) struct UserIndex {
     rights: HashMap<String, Arc<Rights>>,
-    /// Changes whenever a user does, and is each node's own.
+    /// Changes whenever a user does. Local to each node.
     pub(crate) version: u64,
 }
 
 impl Catalogue {
-    /// Makes rights of what was kept.
+    /// Rebuilds the rights from the stored users.
     pub(crate) fn index_users(&mut self) {
         let declared = self.users.by_name.iter();
         self.user_index.rights =
@@ -113,7 +113,7 @@ impl Catalogue {
         self.user_index.version
     }
 
-    /// What a user is, and may do.
+    /// Returns a user's status and rights.
     pub fn standing(&self, name: &str) -> Standing {
         match (self.records.users.get(name), self.users.by_name.get(name), self.user_index.rights.get(name)) {
             (None, ..) => Standing::Gone,
@@ -124,12 +124,12 @@ impl Catalogue {
         }
     }
 
-    /// A user as it was declared last.
+    /// Returns a user's latest declaration.
     pub fn declared_user(&self, name: &str) -> Option<&UserSpec> {
         self.users.by_name.get(name).map(|user| &user.spec)
     }
 
-    /// Makes a user that may do everything, or gives it a new password.
+    /// Creates a user that may do everything, or changes its password.
     pub(crate) fn put_user(&mut self, name: String, user: UserRecord) -> Answer {
         if let Some(declared) = self.declared_user(&name) {
             return denied(Denied::Owned { owner: declared.owner_name.clone() });
@@ -139,7 +139,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Takes in users that may do everything. Whoever was declared under such a name is there no more.
+    /// Adds users that may do everything. They replace declared users of the same name.
     pub(crate) fn take_in(&mut self, users: Vec<(String, UserRecord)>) {
         for (name, user) in users {
             self.users.by_name.remove(&name);
@@ -149,7 +149,7 @@ impl Catalogue {
         }
     }
 
-    /// Removes the users that may do everything, but for this one.
+    /// Removes the users that may do everything, except `kept`.
     pub fn keep_only_user(&mut self, kept: Option<&str>) -> Answer {
         let declared = &self.users.by_name;
         self.records.users.retain(|name, _| declared.contains_key(name) || Some(name.as_str()) == kept);
@@ -157,10 +157,11 @@ impl Catalogue {
         Answer::Done
     }
 
-    /// Lets nobody in as a declared user until somebody declares it. Gives their names.
+    /// Blocks logins of all declared users until they are declared again. Returns their names.
     pub fn lock_users(&mut self) -> Vec<String> {
         for (name, user) in &mut self.users.by_name {
-            // That of no password: the next one counts, also where it is the one that there was.
+            // The empty version matches no password, so the next declared password takes effect even if it is
+            // unchanged.
             user.spec.password_version.clear();
             if let Some(record) = self.records.users.get_mut(name) {
                 record.password_hash.clear();
@@ -179,12 +180,12 @@ impl Catalogue {
         }
     }
 
-    /// Whether another user than this one may do everything.
+    /// Whether any user other than `name` may do everything.
     pub fn has_more_users_than(&self, name: &str) -> bool {
         self.records.users.keys().any(|other| other != name && !self.users.by_name.contains_key(other))
     }
 
-    /// Makes a user, or makes it what is declared. Without a hash it keeps its password.
+    /// Creates or updates a user from `spec`. Without a hash, the user keeps its password.
     pub(crate) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>, limits: UserLimits) -> Answer {
         let before = self.users.by_name.get(&spec.name);
         if let Some(before) = before {
@@ -205,7 +206,7 @@ impl Catalogue {
             (None, Some(kept)) if before.is_some_and(|user| user.spec.password_version == spec.password_version) => {
                 kept.password_hash.clone()
             }
-            // Another node was told something else meanwhile.
+            // Another node received a different declaration meanwhile.
             _ => {
                 return denied(Denied::Not { reason: "the user has another password by now; declare it again".into() });
             }
@@ -236,7 +237,7 @@ impl Catalogue {
         self.user_index.version += 1;
     }
 
-    /// Removes a user of this owner; or, where it is not to be deleted, makes it nobody's.
+    /// Deletes a user that belongs to `owner_uid`, or only clears its owner if `delete` is false.
     pub(crate) fn remove_user(&mut self, name: &str, owner_uid: &str, delete: bool) -> Answer {
         let Some(user) = self.users.by_name.get_mut(name).filter(|user| user.spec.owner_uid == owner_uid) else {
             return Answer::Done;

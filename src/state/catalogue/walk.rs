@@ -19,11 +19,11 @@ use crate::{
     state::target,
 };
 
-/// Exchanges, or queues of the default exchange, that are looked up while the catalogue is locked once.
+/// How many exchanges, or queues of the default exchange, are looked up each time the catalogue is locked.
 const LOOKUPS_AT_ONCE: usize = 32;
-/// Matches of one key at one exchange beyond which a walk is costly.
+/// A walk is costly if it needs more matches than this. A match is one key at one exchange.
 const CHEAP_MATCHES: usize = 32;
-/// Matches beyond which a message is refused.
+/// A message is refused if it needs more matches than this.
 const MOST_MATCHES: usize = 1 << 16;
 
 /// How the queues of a published message are found.
@@ -57,7 +57,7 @@ pub enum Step {
     TooWide,
 }
 
-/// The way of one message through exchanges.
+/// The state of routing one message through exchanges.
 #[derive(Debug)]
 pub struct Walk {
     host: String,
@@ -120,14 +120,14 @@ impl Catalogue {
         Routing::Walk(self.begin(exchange, Walk { partition, ..Walk::new(host, message, turn_before, reader) }))
     }
 
-    /// Routes a dead letter from the exchange that it names, which may be internal or missing. `turn` chooses the partition where
-    /// it has no key.
+    /// Routes a dead letter from the exchange that it names, which may be internal or missing. `turn` chooses the
+    /// partition if the message has no key.
     pub fn route_dead_letter(&self, host: &str, message: &Message, turn: u32, reader: HeaderReader) -> Box<Walk> {
         self.begin(message.exchange.as_str(), Walk::new(host, message, turn, reader))
     }
 
-    /// Routes a message whose delay is over from the exchange that owns this queue. Returns none where this copy has no such
-    /// exchange. No exchange delays the message again.
+    /// Routes a message whose delay is over from the exchange that owns `queue`. Returns `None` if this copy has no
+    /// such exchange. No exchange delays the message again.
     pub fn route_due(&self, queue: QueueId, message: &Message, turn: u32, reader: HeaderReader) -> Option<Box<Walk>> {
         let (host, exchange) = self.delayed_exchange_of(queue)?;
         Some(self.begin(exchange, Walk { has_delay: false, ..Walk::new(host, message, turn, reader) }))
@@ -212,7 +212,8 @@ impl Walk {
         }
     }
 
-    /// Names the queues that have a message which is routed again. A topic that has it in one partition gets it in no other.
+    /// Sets the queues that already store a message that is being rerouted. A topic that has it in one partition gets
+    /// it in no other.
     pub fn set_stored_in(&mut self, queues: HashSet<QueueId>) {
         self.stored_in = queues;
     }
@@ -229,8 +230,8 @@ impl Walk {
         self.has_missed
     }
 
-    /// Matches the message at the exchanges that were looked up. With a bound, it stops before a match that takes more than
-    /// about so many places among patterns, or comparisons of headers.
+    /// Matches the message at the exchanges that were looked up. With a `bound`, stops before a match that needs more
+    /// than about that many pattern nodes or header comparisons.
     pub fn advance(&mut self, bound: Option<usize>) -> Step {
         while let Some(visit) = self.to_visit.pop() {
             let ignores_keys = matches!(visit.route.kind, ExchangeKind::Fanout | ExchangeKind::Headers);

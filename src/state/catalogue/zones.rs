@@ -1,7 +1,8 @@
-//! No zone has so many members of a group that its loss takes the majority, wherever the nodes allow that.
+//! Places a group's members so that losing one zone does not cost the majority, whenever the nodes allow that.
 //!
-//! Up to four mirrors it is enough to be in as many zones as there are. Of five in three zones, three can be in one all the same.
-//! Where some zone must have too many, nothing is evened out: that would save no majority, and burden the small zones.
+//! With up to four mirrors, it is enough to use as many zones as possible. With five mirrors in three zones, one zone
+//! can still have three. If some zone must have too many, nothing is rebalanced: that would not save the majority, and
+//! would burden the small zones.
 
 use std::{
     cmp::Reverse,
@@ -11,21 +12,24 @@ use std::{
 use super::{Catalogue, records::ShardRecord};
 use crate::majority::majority_of;
 
-/// The level from which on it counts how many mirrors of a shard, and how many voters of the catalogue, one zone has.
+/// From this level on, placement considers how many of a shard's mirrors, and of the catalogue's voters, are in one
+/// zone.
 pub const LEVEL_OF_MAJORITIES: u32 = 8;
 
-/// The most voters of the catalogue.
+/// The maximum number of catalogue voters.
 const CATALOGUE_VOTERS: usize = 7;
 
-/// Up to so many mirrors it is enough that a shard is spread, and no cluster loses its way back for it.
+/// Up to this many mirrors, spreading a shard over the zones is enough, so no cluster gives up its ability to downgrade
+/// for it.
 const SAFE_IF_SPREAD: usize = 4;
 
-/// How well a shard stands the loss of a zone, the more the better: its zones, and then the mirrors that these have too many.
+/// How well a shard survives the loss of a zone; higher is better. Compares the number of zones, then the excess
+/// mirrors in them.
 type Safety = (usize, Reverse<usize>);
 
 impl Catalogue {
-    /// These nodes, but for those whose zone has as many before them as a group of this size can lose. One without a zone is in
-    /// one of its own.
+    /// Filters `nodes`, keeping per zone only as many as a group of `size` can lose. A node without a zone counts as
+    /// its own zone.
     fn uncrowded(&self, nodes: impl Iterator<Item = u64>, size: usize) -> impl Iterator<Item = u64> {
         let can_lose = size.saturating_sub(majority_of(size));
         let mut counts: BTreeMap<Result<&str, u64>, usize> = BTreeMap::new();
@@ -36,33 +40,37 @@ impl Catalogue {
         })
     }
 
-    /// The first of these nodes that make a group of this size which keeps its majority without any one zone, where there is one.
+    /// Returns the first of `nodes` that form a group of `size` which keeps its majority after losing any one zone, if
+    /// there is such a group.
     fn outlasting(&self, nodes: impl Iterator<Item = u64>, size: usize) -> Option<BTreeSet<u64>> {
         let group: BTreeSet<u64> = self.uncrowded(nodes, size).take(size).collect();
         (group.len() == size).then_some(group)
     }
 
-    /// The first so many of these nodes; from [`LEVEL_OF_MAJORITIES`] on later ones instead, where that saves the majority.
+    /// Returns the first `size` of `nodes`. From [`LEVEL_OF_MAJORITIES`] on, picks later ones instead if that protects
+    /// the majority.
     pub(crate) fn first_of(&self, nodes: &[u64], size: usize) -> BTreeSet<u64> {
         let by_zones =
             if self.level >= LEVEL_OF_MAJORITIES { self.outlasting(nodes.iter().copied(), size) } else { None };
         by_zones.unwrap_or_else(|| nodes.iter().copied().take(size).collect())
     }
 
-    /// How many of these members of a group of this size are too many for their zones.
+    /// Returns how many of `nodes` exceed their zone's limit in a group of `size`.
     fn surplus(&self, nodes: &BTreeSet<u64>, size: usize) -> usize {
         nodes.len() - self.uncrowded(nodes.iter().copied(), size).count()
     }
 
-    /// What tells how safe a shard would be on some nodes. That changes only with the level, the homes and their zones.
+    /// Returns a function that rates how safe `shard` would be on a set of nodes. The rating changes only with the
+    /// level, the eligible nodes and their zones.
     pub(crate) fn safety_of(&self, shard: &ShardRecord) -> impl Fn(&BTreeSet<u64>) -> Safety {
         let size = usize::from(shard.mirrors);
         let counts = self.level >= LEVEL_OF_MAJORITIES && self.outlasting(self.homes(), size).is_some();
         move |nodes: &BTreeSet<u64>| (self.zones(nodes), Reverse(if counts { self.surplus(nodes, size) } else { 0 }))
     }
 
-    /// Whether the loss of a zone would take the majority of a shard with many mirrors, and need not. Then another zone has both a
-    /// free node and fewer mirrors than can be lost, so one move leaves a mirror less too many. Not while a node's zone is unknown.
+    /// Whether losing a zone would avoidably cost the majority of a shard with many mirrors. If so, another zone has
+    /// both a free node and fewer mirrors than can be lost, so one move reduces the excess by one. False while a node's
+    /// zone is unknown.
     pub(crate) fn has_a_crowded_shard(&self) -> bool {
         let is_crowded = |shard: &ShardRecord| {
             let size = usize::from(shard.mirrors);
@@ -73,17 +81,18 @@ impl Catalogue {
         self.homes().all(|node| self.zone(node).is_some()) && self.records.shards.values().any(is_crowded)
     }
 
-    /// The nodes that have a copy of the catalogue, also those that are being emptied, by their numbers.
+    /// Returns the nodes that have a copy of the catalogue, including draining ones, ordered by number.
     pub fn members(&self) -> Vec<u64> {
         self.records.nodes.iter().filter(|(_, node)| !node.replaced).map(|(id, _)| *id).collect()
     }
 
-    /// The nodes that are to vote in the catalogue. It goes by nothing but this copy, so all leaders want the same.
+    /// Returns the nodes that should be catalogue voters. The result depends only on this copy, so all leaders agree on
+    /// it.
     pub fn voters(&self) -> BTreeSet<u64> {
         self.first_of(&self.members(), CATALOGUE_VOTERS)
     }
 
-    /// Whether the loss of a zone would take the majority of a shard or of the catalogue, and need not.
+    /// Whether losing a zone would avoidably cost the majority of a shard or of the catalogue.
     pub fn has_a_crowded_zone(&self) -> bool {
         let members = self.members();
         let has_crowded_voters = members.iter().all(|node| self.zone(*node).is_some())

@@ -14,7 +14,7 @@ const DELIVERY_COUNT: u8 = 1 << 4;
 const KEYS: u8 = 1 << 5;
 const DEATHS: u8 = 1 << 6;
 
-/// What the rules of a queue need to know of a message.
+/// The message data that a queue's rules need.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Facts {
     pub(crate) body_bytes: u64,

@@ -1,7 +1,8 @@
-//! What is replicated, as bytes. These are on disks: numbers never change their meaning.
+//! The encoding of replicated commands. It is stored on disk, so numbers never change their meaning.
 //!
-//! An entry of a shard's log is a list of [`Request`]s, one after the other as they came in from the nodes. The leader puts
-//! them together without reading them; [`ShardMachine::apply`](crate::ShardMachine::apply) does, on every replica.
+//! An entry of a shard's log is a list of [`Request`]s, in the order in which they arrived from the nodes. The leader
+//! concatenates them without decoding them; [`ShardMachine::apply`](crate::ShardMachine::apply) decodes them on every
+//! replica.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ferrymq_core::Message;
@@ -31,7 +32,8 @@ const PASSING_IN: u8 = 13;
 const SKIP: u8 = 14;
 /// From level 9 on.
 const PUT: u8 = 15;
-/// From level 9 on, and the last that this version knows. Whoever writes a new one asks for the cluster's level first.
+/// From level 9 on, and the last that this version knows. Code that writes a new command must check the cluster's level
+/// first.
 const OPERATION: u8 = 16;
 
 /// Commands of one node for one shard. A node numbers its requests to a shard, so that one that is sent again after a
@@ -48,7 +50,7 @@ pub struct Request {
     pub commands: Bytes,
 }
 
-/// Puts a request at the end of an entry.
+/// Appends a request to an entry.
 pub fn encode_request(request: &Request, out: &mut BytesMut) {
     out.reserve(28 + request.commands.len());
     out.write_u64(request.node);
@@ -66,12 +68,13 @@ pub(crate) fn decode_request(from: &mut Reader) -> Result<Request, Malformed> {
     })
 }
 
-/// What must hold for a queue to be deleted. It is looked at when the shard applies the command, and nothing comes between.
+/// The preconditions for deleting a queue. The shard checks them atomically when it applies the command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeleteIf {
-    /// There is no message in it, nor held by a consumer, nor prepared for it by a transaction.
+    /// The queue has no messages, including unsettled ones and those that a transaction has prepared for it.
     pub empty: bool,
-    /// The leader that was asked leads still: its term. Only that one knows who consumes, and whether anybody still waits.
+    /// The term of the leader that was asked, which must still lead. Only that leader knows the consumers, and whether
+    /// a caller still waits.
     pub term: Option<u64>,
 }
 
@@ -79,96 +82,98 @@ pub(crate) fn queue_id(from: &mut Reader) -> Result<QueueId, Malformed> {
     QueueId::new(from.u64("queue")?).ok_or(Malformed::Unknown { field: "queue", value: 0 })
 }
 
-/// One command, as it is read.
+/// A decoded command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// A message for a queue, which is made where it is not there yet. Into one that is gone nothing comes.
+    /// Adds a message to a queue, creating the queue if necessary. A deleted queue gets nothing.
     Enqueue {
         /// The queue.
         queue: QueueId,
         /// The message, encoded.
         message: Bytes,
     },
-    /// These messages are done.
+    /// Acknowledges messages.
     Accept {
         /// The queue.
         queue: QueueId,
         /// Their numbers.
         messages: Numbers,
     },
-    /// These messages go back to their places.
+    /// Requeues messages at their original positions.
     Requeue {
         /// The queue.
         queue: QueueId,
         /// The node whose consumers held them.
         node: u64,
-        /// How often they had come back when they were handed out.
+        /// How often they had been requeued when they were delivered.
         returns: u32,
-        /// Where the leader of a shard says that the node has lost them: its term. A later leader knows by itself who
-        /// holds what, so this has an effect in that term only.
+        /// The leader's term, if it is the leader that reports that the node has lost them. A later leader has its own
+        /// record of unsettled messages, so the command takes effect only in that term.
         term: Option<u64>,
         /// Their numbers.
         messages: Numbers,
     },
-    /// These messages are not wanted.
+    /// Rejects messages without requeueing them.
     Discard {
         /// The queue.
         queue: QueueId,
         /// Their numbers.
         messages: Numbers,
     },
-    /// The queue is to be there.
+    /// Creates the queue if it does not exist yet.
     Create {
         /// The queue.
         queue: QueueId,
     },
-    /// The queue and its messages go, for good.
+    /// Deletes the queue and its messages permanently.
     Delete {
         /// The queue.
         queue: QueueId,
-        /// What must hold; else nothing happens.
+        /// The preconditions. If they do not hold, nothing happens.
         only: DeleteIf,
     },
-    /// The queue is to go with its last consumer, of which there is one now.
+    /// Records that an auto-delete queue has a consumer now, so it must be deleted with its last one.
     Passing {
         /// The queue.
         queue: QueueId,
-        /// Where a leader says so: its term. In another one this has no effect, as the consumer may have been refused long ago.
+        /// The leader's term, if a leader wrote the command. It has no effect in another term, as the consumer may have
+        /// been refused long ago.
         term: Option<u64>,
     },
-    /// The queue was declared again after its last consumer was lost: it is as one that has had none.
+    /// The queue was redeclared after it lost its last consumer, and now counts as never having had one.
     Renew {
         /// The queue.
         queue: QueueId,
-        /// That of the leader that saw no consumer, and lets nobody begin. In another term this has no effect.
+        /// The term of the leader that saw no consumer and admits no new one. The command has no effect in another
+        /// term.
         term: u64,
     },
-    /// Of the queues up to this number all were made that ever will be: those that are not there are gone.
+    /// No more queues with numbers up to `upto` will be created, so the missing ones count as deleted.
     AllMade {
         /// The last of them.
         upto: QueueId,
     },
-    /// Messages up to a number go, but for some.
+    /// Removes the messages up to `upto`, other than those in `except`.
     Purge {
         /// The queue.
         queue: QueueId,
         /// The last that goes.
         upto: u64,
-        /// Those that stay.
+        /// The messages to keep.
         except: Numbers,
     },
-    /// The oldest messages of a log go, up to a number.
+    /// Removes the oldest messages of a log, up to `upto`.
     Trim {
         /// The log.
         queue: QueueId,
         /// The last that goes.
         upto: u64,
     },
-    /// A log, which is made where it is not there yet, gives no new message a number up to this one. What it has stays.
+    /// Makes a log number new messages above `upto`, creating the log if necessary. Existing messages stay.
     Skip {
         /// The log.
         queue: QueueId,
-        /// The last number that is left out; it is brought into [`SKIPPED_TO`](crate::SKIPPED_TO).
+        /// The last number to skip. It is clamped to [`SKIPPED_TO`](crate::SKIPPED_TO).
         upto: u64,
     },
     /// A message for several queues, each of which may refuse it.
@@ -215,7 +220,7 @@ impl Command {
     }
 
     fn decode_operation(kind: u8, from: &mut Reader) -> Result<Self, Malformed> {
-        // One that cannot be read has a variant or an attribute of a newer version.
+        // An operation that cannot be decoded has a variant or an attribute from a newer version.
         if kind == OPERATION
             && let Ok(operation) = postcard::from_bytes(&from.bytes("operation")?)
         {
@@ -237,8 +242,8 @@ impl Command {
     }
 }
 
-/// Puts the head of a request of which only messages are left, without the length of its commands; gives where that is to
-/// be put.
+/// Writes the header of a compacted request, which keeps only messages. Returns the offset at which the caller must
+/// fill in the length of its commands.
 pub(crate) fn encode_emptied(out: &mut BytesMut) -> usize {
     (0..3).for_each(|_| out.write_u64(0));
     let length_at = out.len();
@@ -246,14 +251,14 @@ pub(crate) fn encode_emptied(out: &mut BytesMut) -> usize {
     length_at
 }
 
-/// Puts a message, encoded already, for a queue.
+/// Writes an already encoded message for a queue.
 pub(crate) fn encode_enqueue(queue: QueueId, message: &[u8], out: &mut BytesMut) {
     out.write_u8(ENQUEUE);
     out.write_u64(queue.get());
     out.write_bytes(message);
 }
 
-/// Puts a message, encoded already, for several queues.
+/// Writes an already encoded message for several queues.
 pub(crate) fn encode_put(publish: &Publish, out: &mut BytesMut) {
     out.write_u8(PUT);
     publish.encode(out);
@@ -267,10 +272,10 @@ pub(crate) fn encode_operation(operation: &Operation, publishes: &[Publish], out
     publishes.iter().for_each(|publish| publish.encode(out));
 }
 
-/// A writer does not keep the buffer from which more than so many bytes were taken at once.
+/// A writer drops its buffer after more than this many bytes were taken from it at once.
 const LARGE_BYTES: usize = 1 << 20;
 
-/// Puts commands one after the other into a request's bytes.
+/// Encodes a sequence of commands for a request.
 #[derive(Debug, Default)]
 pub struct CommandWriter {
     pub(crate) out: BytesMut,
@@ -278,14 +283,15 @@ pub struct CommandWriter {
 }
 
 impl CommandWriter {
-    /// A message for a queue, which never refuses it. Its annotations count only where the queue has rules already.
+    /// Adds a message to a queue, which never refuses it. Its annotations apply only if the queue already has rules.
     pub fn enqueue(&mut self, queue: QueueId, message: &Message) {
         self.out.reserve(message.size() + 32);
         self.head(ENQUEUE, queue);
         self.message(message);
     }
 
-    /// A message for several queues, stored once. Its annotations count, and a full queue may refuse it. From level 9 on.
+    /// Adds a message to several queues, storing it once. Its annotations apply, and a full queue may refuse it. From
+    /// level 9 on.
     pub fn put(&mut self, targets: &[Target], message: &Message) {
         self.out.reserve(message.size() + 32 + 9 * targets.len());
         self.out.write_u8(PUT);
@@ -305,17 +311,17 @@ impl CommandWriter {
         self.out[length_at..length_at + 4].copy_from_slice(&length.to_le_bytes());
     }
 
-    /// These messages are done.
+    /// Acknowledges `messages`.
     pub fn accept(&mut self, queue: QueueId, messages: &[u64]) {
         self.numbers(ACCEPT, queue, messages);
     }
 
-    /// These messages, which consumers of this node held, go back to their places.
+    /// Requeues messages that consumers on `node` held.
     pub fn requeue(&mut self, queue: QueueId, node: u64, held: &[Unsettled]) {
         self.back(queue, node, held, None);
     }
 
-    /// These messages, which a node has lost, go back to their places: so says the leader of a term, from 1.
+    /// Requeues messages that `node` has lost, on behalf of the leader of `term`, which is at least 1.
     pub fn take_back(&mut self, queue: QueueId, node: u64, held: &[Unsettled], term: u64) {
         self.back(queue, node, held, Some(term));
     }
@@ -332,22 +338,22 @@ impl CommandWriter {
         }
     }
 
-    /// These messages are not wanted.
+    /// Rejects `messages` without requeueing them.
     pub fn discard(&mut self, queue: QueueId, messages: &[u64]) {
         self.numbers(DISCARD, queue, messages);
     }
 
-    /// The queue is to be there.
+    /// Creates the queue if it does not exist yet.
     pub fn create(&mut self, queue: QueueId) {
         self.head(CREATE, queue);
     }
 
-    /// The queue and its messages go.
+    /// Deletes the queue and its messages.
     pub fn delete(&mut self, queue: QueueId) {
         self.head(DELETE, queue);
     }
 
-    /// The queue and its messages go, if this holds then.
+    /// Deletes the queue and its messages, if `only` holds when the command is applied.
     pub fn delete_if(&mut self, queue: QueueId, only: DeleteIf) {
         if only == DeleteIf::default() {
             return self.delete(queue);
@@ -357,75 +363,77 @@ impl CommandWriter {
         self.out.write_u64(only.term.unwrap_or(0));
     }
 
-    /// The queue is to go with its last consumer.
+    /// Marks the queue for deletion with its last consumer.
     pub fn passing(&mut self, queue: QueueId) {
         self.head(PASSING, queue);
     }
 
-    /// The queue is to go with its last consumer: so says the leader of a term.
+    /// Marks the queue for deletion with its last consumer, on behalf of the leader of `term`.
     pub fn passing_in(&mut self, queue: QueueId, term: u64) {
         self.head(PASSING_IN, queue);
         self.out.write_u64(term);
     }
 
-    /// The queue is as one that has had no consumer: so says the leader of a term.
+    /// Makes the queue count as never having had a consumer, on behalf of the leader of `term`.
     pub fn renew(&mut self, queue: QueueId, term: u64) {
         self.head(RENEW, queue);
         self.out.write_u64(term);
     }
 
-    /// Of the queues up to this number all were made that ever will be.
+    /// Records that no more queues with numbers up to `upto` will be created.
     pub fn all_made(&mut self, upto: QueueId) {
         self.head(ALL_MADE, upto);
     }
 
-    /// Messages up to this number go, but for these.
+    /// Removes the messages up to `upto`, other than those in `except`.
     pub fn purge(&mut self, queue: QueueId, upto: u64, except: &[u64]) {
         self.head(PURGE, queue);
         self.out.write_u64(upto);
         Numbers::of(except).encode(&mut self.out);
     }
 
-    /// The oldest messages of a log go, up to this number.
+    /// Removes the oldest messages of a log, up to `upto`.
     pub fn trim(&mut self, queue: QueueId, upto: u64) {
         self.head(TRIM, queue);
         self.out.write_u64(upto);
     }
 
-    /// A log gives no new message a number up to this one.
+    /// Makes a log number new messages above `upto`.
     pub fn skip(&mut self, queue: QueueId, upto: u64) {
         self.head(SKIP, queue);
         self.out.write_u64(upto);
     }
 
-    /// Bytes so far.
+    /// Returns the number of buffered bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.out.len()
     }
 
-    /// Messages that are settled or go back by what was put since commands were taken last. A few bytes may be for any number.
+    /// Returns how many messages are settled or requeued by the commands written since the last take. A few bytes can
+    /// cover any number of them.
     #[must_use]
     pub fn settled(&self) -> usize {
         self.settled
     }
 
-    /// Nothing was put.
+    /// Whether no command is buffered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.out.is_empty()
     }
 
-    /// The commands so far; the writer is empty again.
+    /// Returns the buffered commands, and leaves the writer empty.
     pub fn take(&mut self) -> Bytes {
         self.take_first(self.out.len())
     }
 
-    /// The commands that were there when there were so many bytes; those that came since stay.
+    /// Takes the commands that were buffered when the length was `bytes`. Later commands stay.
     pub fn take_first(&mut self, bytes: usize) -> Bytes {
         self.settled = 0;
         let taken = self.out.split_to(bytes.min(self.out.len())).freeze();
-        // The rest would keep all of that memory for good, even an empty one. A large rest is not copied: the buffer goes with it.
+        // Even an empty remainder would keep the whole allocation alive. A large remainder is not copied: the buffer is
+        // released when it is taken.
         if taken.len() > LARGE_BYTES && self.out.len() <= LARGE_BYTES {
             self.out = BytesMut::from(&self.out[..]);
         }

@@ -1,15 +1,15 @@
-//! What a message looks like once it is dead-lettered, and where it must not go then.
+//! Turns a message into a dead letter, and detects dead-letter cycles.
 
 use ferrymq_core::{Death, DeathReason, ExchangeName, Message, RoutingKey};
 
 use crate::QueueConfig;
 
-/// Deaths that a message remembers, and routing keys that each of them does.
+/// The maximum number of deaths per message, and of routing keys per death.
 const MAX_DEATHS: usize = 64;
 const MAX_KEYS: usize = 16;
 
-/// Returns the dead letter that a queue makes of a message at a time, in milliseconds since 1970. None where the queue has no
-/// valid dead-letter exchange or key.
+/// Returns the dead letter for a message that dies in `queue` at `time`, in milliseconds since 1970. Returns `None` if
+/// the queue has no valid dead-letter exchange or key.
 #[must_use]
 pub fn dead_letter(message: Message, queue: &QueueConfig, reason: DeathReason, time: u64) -> Option<Message> {
     let exchange = ExchangeName::new(queue.attributes.dead_letter_exchange.as_deref()?).ok()?;
@@ -50,13 +50,13 @@ pub fn dead_letter(message: Message, queue: &QueueConfig, reason: DeathReason, t
     })
 }
 
-/// Whether a dead letter would go round for ever if it went to this queue: it has died there, and no consumer has rejected it since.
-/// A chain without a rejection that is too long to be remembered counts as a cycle too.
+/// Whether routing a dead letter to `target` would loop forever: it has died there, and no consumer has rejected it
+/// since. A chain without a rejection that is too long to be remembered counts as a cycle too.
 #[must_use]
 pub fn is_cycle(letter: &Message, target: &str) -> bool {
     let deaths = letter.annotations.iter().flat_map(|annotations| &annotations.deaths);
     let automatic = deaths.take_while(|death| death.reason != DeathReason::Rejected);
-    // One place is kept for the first death, however long ago that was.
+    // One slot is reserved for the first death, however old it is.
     automatic.zip(1..).any(|(death, length)| death.queue.as_str() == target || length >= MAX_DEATHS - 1)
 }
 

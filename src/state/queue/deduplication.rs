@@ -1,11 +1,11 @@
-//! Each node's requests are taken once, and in order.
+//! Applies each node's requests once, and in order.
 
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use ferrymq_wire::{Fields, Malformed, Write};
 
-/// How far each node's requests were taken. One place a node: an earlier run's numbers go when a new run begins.
+/// The last applied request of each node. There is one record per node: a new run replaces that of the earlier run.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Deduplication {
     nodes: BTreeMap<u64, Run>,
@@ -17,25 +17,26 @@ struct Run {
     last: u64,
 }
 
-/// What is to be done with a request.
+/// What to do with a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// Take it.
+    /// Apply it.
     Take,
-    /// It was taken already.
+    /// It was already applied.
     Taken,
-    /// This one is wanted first.
+    /// The request with this sequence must be applied first.
     Wanted(u64),
-    /// This later run of its node is known: nothing of an earlier one is taken any more.
+    /// This later run of its node is known, so requests of earlier runs are no longer applied.
     Earlier(u64),
 }
 
 impl Deduplication {
-    /// Whose turn it is; a request that is to be taken is counted as taken.
+    /// Decides what to do with a request. If it should be applied, records it as applied.
     pub(crate) fn turn(&mut self, node: u64, session: u64, sequence: u64) -> Turn {
         let run = self.nodes.entry(node).or_insert(Run { session, last: 0 });
-        // Runs are numbered by when they began. Mostly this is left over from one that has ended; but where a volume is brought
-        // back, and the clock is behind, it is from one that goes on, and whoever waits for it must not hear that it was taken.
+        // Runs are numbered by start time. A request with a lower number is usually left over from a run that has
+        // ended. But if a volume was restored and the clock is behind, that run is live, and the sender must not be
+        // told that the request was applied.
         if session > run.session {
             *run = Run { session, last: 0 };
         } else if session < run.session {

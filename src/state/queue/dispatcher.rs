@@ -1,8 +1,8 @@
-//! Who gets which message now: a queue's consumers, and who holds what. Known to the leader only, and never replicated:
-//! when the leader changes, the nodes tell the new one what their consumers hold.
+//! Picks a consumer for each message, and tracks a queue's consumers and unsettled messages. Only the leader has this
+//! state, and it is never replicated: after a leader change, the nodes report what their consumers hold.
 //!
-//! A message is handed out when it is sent: what a consumer was given is what is under way to it, or is with it. However
-//! that ends (settled, returned, purged), it ends in `Dispatcher::let_go`.
+//! A message counts as delivered once it is sent, whether it is still in flight or has reached the consumer. Every
+//! delivery ends in `Dispatcher::let_go`, whether it is settled, requeued or purged.
 
 mod consumers;
 mod cursor;
@@ -22,47 +22,47 @@ use self::{consumers::Attached, returned::Returned, selection::Selection};
 pub use self::{consumers::Consumer, selection::Enforcement};
 use crate::{ConsumerKey, Location, Queue, Unsettled, unsettled::UnsettledMessages};
 
-/// Holds what is not to be handed out.
+/// The placeholder that holds messages which must not be delivered.
 const NOBODY: ConsumerKey = ConsumerKey { node: 0, consumer: 0 };
 
 /// A message that goes to a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dispatched {
-    /// Who gets it.
+    /// The consumer.
     pub to: ConsumerKey,
-    /// What it gets.
+    /// The delivery.
     pub holding: Unsettled,
     /// The message, encoded.
     pub message: Bytes,
 }
 
-/// A message that is to be handed out next, and is not at hand.
+/// The next message to deliver, when it is not in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
     /// Its number.
     pub message: u64,
-    /// Where it lies.
+    /// Its location.
     pub place: Location,
 }
 
-/// The hand-outs of one queue.
+/// Dispatches the messages of one queue to its consumers.
 #[derive(Debug, Default)]
 pub struct Dispatcher {
-    /// Messages before this one are held, or were returned, or are gone or going.
+    /// Messages before this one are unsettled, requeued, removed or being removed.
     cursor: u64,
     /// Messages before the cursor that are ready again.
     returned: Returned,
     holdings: UnsettledMessages,
     consumers: BTreeMap<ConsumerKey, Attached>,
-    /// Consumers that have room: by priority, the highest first; among equals, whoever was served longest ago first.
+    /// Consumers that have room: highest priority first, then least recently served first.
     with_room: BTreeMap<(Reverse<i32>, u64), ConsumerKey>,
-    /// Consumers that rest, as they or those before them gave back all that they got.
+    /// Consumers that get no deliveries for now, because they or their predecessors requeued everything.
     resting: BTreeSet<ConsumerKey>,
-    /// A message has left the queue since messages were handed out last.
+    /// Whether a message has left the queue since the last dispatch.
     has_moved: bool,
-    /// Consumers that began behind a counted return, since a message left the queue.
+    /// How many consumers attached after a counted requeue, since a message last left the queue.
     tries: u32,
-    /// A return was counted since the last of those, and since consumers were woken.
+    /// Whether a requeue was counted since the last of those attached, and since consumers were last woken.
     has_come_back: bool,
     /// The last turn that was given to a consumer.
     turn: u64,
@@ -70,17 +70,18 @@ pub struct Dispatcher {
     selection: Option<Box<Selection>>,
     /// Milliseconds since 1970.
     now: u64,
-    /// The single active consumer, also where it has left and no other has taken over yet; and when one does at the latest.
+    /// The single active consumer, even if it has left and no other has taken over yet; and the deadline for the
+    /// takeover.
     active: Option<ConsumerKey>,
     takeover: Option<u64>,
 }
 
 impl Dispatcher {
-    /// A consumer says that it holds a message, or that it has given it back and does not know whether it is back. Leaves
-    /// alone what another one holds.
+    /// Records a consumer's claim that it holds a message or, with `given_back`, that it has requeued it and does not
+    /// know whether that took effect. A message that another consumer holds is not affected.
     pub fn claim(&mut self, queue: &Queue, key: ConsumerKey, holding: Unsettled, given_back: bool) {
-        // Returns are counted no further, so nothing tells whether it is back, or was handed out again. If it is, nobody would
-        // end this hold; if it is not, it comes once too often at worst.
+        // The requeue count is saturated, so it cannot show whether the message was requeued or redelivered. If it was,
+        // nothing would ever end this hold; if not, it is at worst delivered once too often.
         if given_back && holding.returns == u32::MAX {
             return;
         }
@@ -95,14 +96,16 @@ impl Dispatcher {
         }
     }
 
-    /// Hands out what is ready to whoever has room, in order. Ends at a message that is not at hand, and gives that one.
+    /// Delivers ready messages in order to consumers that have room. Stops at a message that is not in memory, and
+    /// returns it.
     pub fn dispatch(
         &mut self,
         queue: &Queue,
         mut at_hand: impl FnMut(Location) -> Option<Bytes>,
         out: &mut Vec<Dispatched>,
     ) -> Option<Wanted> {
-        // Else what nobody can take would go from one who rests to the next, until those that work rest as well.
+        // Otherwise a message that no consumer can process would make one consumer after another rest, including those
+        // that work.
         if std::mem::take(&mut self.has_moved) {
             self.wake();
         }
@@ -133,14 +136,15 @@ impl Dispatcher {
         None
     }
 
-    /// Passes over a message that is nowhere, so that those behind it are handed out: it counts as held for as long as this
-    /// leader leads.
+    /// Skips a message that cannot be found, so that later ones are delivered. It counts as unsettled until this leader
+    /// steps down.
     pub fn pass_over(&mut self, message: u64) {
         self.hold(Unsettled { message, returns: 0 }, NOBODY);
     }
 
-    /// What an earlier leader must have handed out, as something behind it is held or has gone, and what nobody holds who was
-    /// asked. It is held by node 0 until it is returned for that: so it is marked when it comes again. At most so many.
+    /// Returns up to `most` messages that no consumer has claimed, but that an earlier leader must have delivered,
+    /// because a later message is unsettled or removed. Node 0 holds them until they are requeued on its behalf, which
+    /// marks them as redelivered.
     pub fn orphans(&mut self, queue: &Queue, most: usize) -> Vec<Unsettled> {
         let mut delivered: BTreeSet<u64> = queue.locked().take(most).collect();
         if let Some(rules) = queue.rules().filter(|rules| rules.summary.is_reordered) {
@@ -151,7 +155,7 @@ impl Dispatcher {
             delivered.extend(below.take_while(|message| *message < passed));
         }
         let orphans = delivered.into_iter().take(most).filter(|message| {
-            // What came back already is marked.
+            // A message that was requeued before is already marked as redelivered.
             !self.holdings.has(*message) && !self.is_hidden(*message) && queue.returns(*message) == 0
         });
         let orphans: Vec<Unsettled> = orphans.map(|message| Unsettled { message, returns: 0 }).collect();
@@ -168,30 +172,30 @@ impl Dispatcher {
         Some(holding)
     }
 
-    /// What this get took already, where it asks again.
+    /// Returns the message that this get has already taken, for when it is retried.
     #[must_use]
     pub fn taken(&self, key: ConsumerKey) -> Option<Unsettled> {
         self.holdings.first(key)
     }
 
-    /// What consumers of a node hold.
+    /// Returns the deliveries that consumers on `node` hold.
     pub fn held_on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         self.holdings.on(node)
     }
 
-    /// What consumers of a node hold may not have come there: it is in doubt until they claim it.
+    /// Marks the deliveries to consumers on `node` as in doubt until they are claimed, as they may not have arrived.
     pub fn doubt(&mut self, node: u64) {
         self.holdings.doubt(node);
     }
 
-    /// What is in doubt still of what consumers of a node hold.
+    /// Returns the deliveries to consumers on `node` that are still in doubt.
     pub fn doubted_on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         self.holdings.doubted(node)
     }
 
-    /// Of the next messages from one on, so many and up to the last at most, those that are ready are to be purged: nobody
-    /// gets them any more. Gives them, in order, and the message from which it goes on; all before that one was purged, or
-    /// was held and stays.
+    /// Examines at most `most` messages between `from` and `last`, and reserves the ready ones for a purge, so they are
+    /// no longer delivered. Returns them in order, and the number to resume from. Every message before that was purged,
+    /// or was unsettled and stays.
     pub fn purge(&mut self, queue: &Queue, from: u64, last: u64, most: usize) -> (Vec<u64>, u64) {
         let there = std::iter::successors(queue.next(from), |message| queue.next(message + 1));
         let mut there: Vec<u64> = there.take_while(|message| *message <= last).take(most).collect();
@@ -203,7 +207,8 @@ impl Dispatcher {
             there.iter().for_each(|message| selection.hide(view.rules, *message));
             return (there, next);
         }
-        // What was held when an earlier leader began with this may be ready by now, and the cursor passes it.
+        // Messages that were unsettled when an earlier leader began this purge may be ready by now, and the cursor
+        // skips them.
         let spared = std::iter::successors(queue.next(self.cursor), |message| queue.next(message + 1));
         let ready = spared.take_while(|message| *message < from).filter(|message| !self.holdings.has(*message));
         ready.for_each(|message| self.returned.insert(message));
@@ -213,7 +218,7 @@ impl Dispatcher {
         (there, next)
     }
 
-    /// A message has left the queue.
+    /// Records that a message has left the queue.
     pub fn removed(&mut self, message: u64) {
         self.has_moved = true;
         self.tries = 0;
@@ -221,7 +226,8 @@ impl Dispatcher {
         self.returned.remove(message);
     }
 
-    /// Messages up to this one have left the queue. One that is held by now was not when an earlier leader had them purged.
+    /// Records that messages up to `upto` have left the queue. Any that is unsettled now was not when an earlier leader
+    /// proposed the purge.
     pub fn purged(&mut self, queue: &Queue, upto: u64) {
         let held = self.holdings.messages().filter(|message| *message <= upto);
         let hidden = self.selection.iter().flat_map(|selection| selection.hidden.upto(upto));
@@ -230,8 +236,8 @@ impl Dispatcher {
         gone.into_iter().for_each(|message| self.removed(message));
     }
 
-    /// A message that a node's consumer held was returned. It is ready again, and stays where it is if it was handed out
-    /// since. Returns whether it is ready.
+    /// Records that a consumer on `node` requeued a message. It becomes ready again, unless it was redelivered since.
+    /// Returns whether it is ready.
     pub fn returned(&mut self, holding: Unsettled, node: u64) -> bool {
         let message = holding.message;
         if self.who_returns(holding, node).is_none() {
@@ -244,14 +250,14 @@ impl Dispatcher {
         true
     }
 
-    /// Who held a message is gone, and the leader is to return it; it is held until then. Returns false where it is being
-    /// returned already, or held otherwise.
+    /// Records that a message's holder is gone. The leader must requeue it, and it stays unsettled until then. Returns
+    /// false if it is already being requeued, or if `holding` is not its current delivery.
     pub fn holder_gone(&mut self, holding: Unsettled) -> bool {
         self.holdings.lose(holding)
     }
 
-    /// A node is gone: so are its consumers. Returns what they held and is to be returned, so many messages at most; it stays held
-    /// until then, and the next call gives others.
+    /// Detaches the consumers of a node that is gone. Returns at most `most` of their messages to requeue. These stay
+    /// unsettled until then, and the next call returns others.
     pub fn node_gone(&mut self, node: u64, most: usize) -> Vec<Unsettled> {
         let all = [0, u64::MAX].map(|consumer| ConsumerKey { node, consumer });
         let attached: Vec<ConsumerKey> = self.consumers.range(all[0]..=all[1]).map(|(key, _)| *key).collect();
@@ -272,13 +278,13 @@ impl Dispatcher {
         queue.len().saturating_sub((self.holdings.len() + locked) as u64 + hidden)
     }
 
-    /// Whether there is room for far more than is held.
+    /// Whether far more memory is allocated than the unsettled messages need.
     #[must_use]
     pub fn has_spare_room(&self) -> bool {
         self.holdings.has_spare_room()
     }
 
-    /// Lets go of the room for what was held once.
+    /// Frees the memory left over from earlier unsettled messages.
     pub fn shrink(&mut self) {
         self.holdings.shrink();
         if let Some(selection) = &mut self.selection {
@@ -286,7 +292,7 @@ impl Dispatcher {
         }
     }
 
-    /// Returns whose turn it is, of those that have room.
+    /// Returns the next consumer to serve among those that have room.
     fn next_consumer(&self) -> Option<ConsumerKey> {
         match self.active {
             Some(active) => self.consumers.get(&active)?.has_room().then_some(active),
@@ -294,7 +300,7 @@ impl Dispatcher {
         }
     }
 
-    /// Somebody holds a message, whose bytes no longer count towards the queue's length.
+    /// Records that `key` holds a message, whose bytes no longer count towards the queue's length.
     fn hold_in(&mut self, queue: &Queue, holding: Unsettled, key: ConsumerKey) {
         self.hold(holding, key);
         if let Some((selection, view)) = self.selection(queue) {
@@ -302,7 +308,7 @@ impl Dispatcher {
         }
     }
 
-    /// Somebody holds a message that was ready.
+    /// Records that `key` holds a message that was ready.
     fn hold(&mut self, holding: Unsettled, key: ConsumerKey) {
         self.returned.remove(holding.message);
         if holding.message == self.cursor {
@@ -312,14 +318,14 @@ impl Dispatcher {
         self.count_held(key, false);
     }
 
-    /// Who holds a message that a node returns; nobody where it was handed out since.
+    /// Returns the holder of a message that `node` requeues, or `None` if it was redelivered since.
     fn who_returns(&self, holding: Unsettled, node: u64) -> Option<ConsumerKey> {
         let holder = self.holdings.holder(holding.message)?;
-        // The answer to a get may come to a node after it has claimed the message as it got it earlier.
+        // The reply to a get may reach a node after the node has claimed an earlier delivery of the same message.
         (holder.key.node == node && holder.returns <= holding.returns).then_some(holder.key)
     }
 
-    /// Nobody holds a message any more.
+    /// Releases a message from its holder.
     fn let_go(&mut self, message: u64, is_settled: bool) {
         if let Some(selection) = &mut self.selection {
             selection.release(message);
@@ -329,7 +335,7 @@ impl Dispatcher {
         }
     }
 
-    /// The message that is handed out next, and where it lies.
+    /// Returns the next message to deliver, and its location.
     fn next_ready(&mut self, queue: &Queue, for_consumer: bool) -> Option<(u64, Location)> {
         if let Some((selection, view)) = self.selection(queue) {
             let message = selection.next(view, for_consumer)?;

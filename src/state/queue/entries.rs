@@ -1,28 +1,30 @@
-//! Which entries of a shard's log are still needed, because messages lie in them.
+//! Tracks which entries of a shard's log are still needed because they hold live messages.
 
 use std::collections::BTreeMap;
 
-/// Entries that are counted together: as many as a byte tells apart.
+/// Entries per chunk: as many as one byte can index.
 const CHUNK: u64 = 256;
-/// Entries of a chunk that are listed at most. With its room to grow, the list is never larger than a count for each entry.
+/// The maximum number of entries in a chunk's list form. Even with spare capacity, the list is never larger than an
+/// array of all counts.
 const FEW: u16 = 64;
 
-/// Messages that are live in each entry, whatever is in it. A chunk in which any is needed takes some 110 bytes of the map, and
-/// where one has several messages, up to 32 more for each that is needed and 1 KiB in all. What it had earlier costs nothing:
-/// the messages of a slow queue stay for long between those of a busy one.
+/// The reference count of each entry: its live messages, whatever else it contains. A chunk with any needed entry takes
+/// about 110 bytes in the map. If one of its entries has several messages, it takes up to 32 more per needed entry, and
+/// at most 1 KiB. A chunk's past contents cost nothing, because a slow queue's messages stay for a long time among
+/// those of a busy one.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Entries {
     chunks: BTreeMap<u64, Chunk>,
-    /// How many are needed.
+    /// The number of needed entries.
     needed: u64,
-    /// Positions of the requests that were not taken, for entries that have such.
+    /// The positions of the requests that were not applied, for entries that have any.
     left_out: BTreeMap<u64, Box<[u32]>>,
 }
 
 #[derive(Debug, Clone)]
 struct Chunk {
     live: Live,
-    /// Entries with a message or more, and with two or more.
+    /// How many entries have at least one message, and at least two.
     needed: u16,
     several: u16,
 }
@@ -30,7 +32,7 @@ struct Chunk {
 impl Chunk {
     const EMPTY: Self = Self { live: Live::NONE, needed: 0, several: 0 };
 
-    /// An entry that had so many messages `before` has so many that are `live`.
+    /// Changes the count of the entry at `at` from `before` to `live`.
     fn change(&mut self, at: u8, before: u32, live: u32) {
         self.needed = self.needed + u16::from(live > 0) - u16::from(before > 0);
         self.several = self.several + u16::from(live > 1) - u16::from(before > 1);
@@ -43,7 +45,7 @@ impl Chunk {
         }
     }
 
-    /// Takes a form that has room for what is counted.
+    /// Switches to a representation that can hold the counts.
     fn widen(&mut self) {
         match self.live {
             Live::Ones(_) if self.several == 0 => {}
@@ -54,7 +56,8 @@ impl Chunk {
         }
     }
 
-    /// Gives back room. A list comes back only well below where it ended, or each entry that comes and goes would change the form.
+    /// Frees memory. Returns to the list form only well below its limit, or else every added or removed entry would
+    /// change the form.
     fn narrow(&mut self) {
         match &mut self.live {
             Live::Few(_) | Live::Many(_) if self.several == 0 => self.live.turn_into(Live::NONE),
@@ -65,12 +68,12 @@ impl Chunk {
     }
 }
 
-/// Messages by the place of their entry in its chunk.
+/// Message counts, by the entry's offset in its chunk.
 #[derive(Debug, Clone)]
 enum Live {
-    /// A bit for each entry: none has more than one.
+    /// One bit per entry, if no entry has more than one message.
     Ones([u64; CHUNK as usize / 64]),
-    /// Those that have any, in order.
+    /// The entries that have messages, in order.
     Few(Vec<(u8, u32)>),
     Many(Box<[u32; CHUNK as usize]>),
 }
@@ -116,7 +119,7 @@ impl Live {
         }
     }
 
-    /// The same in the form of an empty one, which can hold it.
+    /// Converts to the representation of `empty`, which must be able to hold the counts.
     fn turn_into(&mut self, empty: Self) {
         match std::mem::replace(self, empty) {
             Self::Ones(words) => {
@@ -134,17 +137,17 @@ impl Live {
 }
 
 impl Entries {
-    /// So many more messages lie in this entry.
+    /// Adds `messages` to the reference count of `entry`.
     pub(crate) fn hold(&mut self, entry: u64, messages: u32) {
         let chunk = self.chunks.entry(entry / CHUNK).or_insert(Chunk::EMPTY);
         let at = (entry % CHUNK) as u8;
         let before = chunk.live.get(at);
         self.needed += u64::from(before == 0 && messages > 0);
-        // A saved state may claim any number; one that was made has no more than fit into an entry.
+        // A snapshot may claim any count; a genuine one never has more messages than fit into an entry.
         chunk.change(at, before, before.saturating_add(messages));
     }
 
-    /// So many messages of this entry have gone. Returns whether it is not needed any more.
+    /// Subtracts `messages` from the reference count of `entry`. Returns whether the entry is no longer needed.
     pub(crate) fn let_go(&mut self, entry: u64, messages: u32) -> bool {
         let Some(chunk) = self.chunks.get_mut(&(entry / CHUNK)) else { return false };
         let at = (entry % CHUNK) as u8;
@@ -164,7 +167,7 @@ impl Entries {
         true
     }
 
-    /// Messages lie in this entry.
+    /// Whether `entry` holds live messages.
     pub(crate) fn needs(&self, entry: u64) -> bool {
         self.chunks.get(&(entry / CHUNK)).is_some_and(|chunk| chunk.live.get((entry % CHUNK) as u8) > 0)
     }
@@ -174,17 +177,18 @@ impl Entries {
         self.needed
     }
 
-    /// These requests of an entry were not taken: messages in them do not count.
+    /// Records that `requests` of `entry` were not applied, so their messages do not count.
     pub(crate) fn leave_out(&mut self, entry: u64, requests: Vec<u32>) {
         self.left_out.insert(entry, requests.into());
     }
 
-    /// The requests of an entry that were not taken.
+    /// Returns the requests of `entry` that were not applied.
     pub(crate) fn left_out(&self, entry: u64) -> &[u32] {
         self.left_out.get(&entry).map(AsRef::as_ref).unwrap_or_default()
     }
 
-    /// So many messages of this entry have gone. Where it is not needed any more, it is forgotten and added to `freed`.
+    /// Subtracts `messages` from the reference count of `entry`. If it is no longer needed, forgets it and adds it to
+    /// `freed`.
     pub(crate) fn release(&mut self, entry: u64, messages: u32, freed: &mut Vec<u64>) {
         if self.let_go(entry, messages) {
             self.left_out.remove(&entry);
@@ -192,7 +196,7 @@ impl Entries {
         }
     }
 
-    /// All entries that are needed and have requests that were not taken.
+    /// Returns all needed entries that have requests that were not applied.
     pub(crate) fn all_left_out(&self) -> impl Iterator<Item = (u64, &[u32])> {
         self.left_out.iter().map(|(entry, requests)| (*entry, &**requests))
     }

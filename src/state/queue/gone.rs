@@ -1,4 +1,5 @@
-//! Which queues are gone: no message is ever put into them again, wherever it comes from and however late.
+//! Tracks deleted queues, so that no message is ever stored in them again, whatever its source and however late it
+//! arrives.
 
 use std::collections::BTreeSet;
 
@@ -7,17 +8,17 @@ use ferrymq_wire::{Fields, Malformed, Write};
 
 use crate::QueueId;
 
-/// Queues of a shard that are gone. Their numbers are never used again, so that all but the last few can be told by one.
+/// The deleted queues of a shard. Queue numbers are never reused, so one watermark covers all but the last few.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Gone {
-    /// Every queue up to this number is there, or is gone.
+    /// Every queue up to this number either exists or was deleted.
     upto: u64,
-    /// Those that are gone beyond it.
+    /// The deleted queues above `upto`.
     beyond: BTreeSet<QueueId>,
 }
 
 impl Gone {
-    /// Whether a queue that is not there is gone, and not only to be made yet.
+    /// Whether a missing queue was deleted, as opposed to not created yet.
     pub(crate) fn has(&self, queue: QueueId) -> bool {
         queue.get() <= self.upto || self.beyond.contains(&queue)
     }
@@ -28,13 +29,13 @@ impl Gone {
         }
     }
 
-    /// All queues up to this number were made that ever will be.
+    /// Records that no more queues with numbers up to `upto` will be created.
     pub(crate) fn all_made(&mut self, upto: QueueId) {
         self.upto = self.upto.max(upto.get());
         self.beyond.retain(|queue| queue.get() > self.upto);
     }
 
-    /// How many are remembered one by one.
+    /// Returns how many deleted queues are remembered individually.
     pub(crate) fn singly(&self) -> usize {
         self.beyond.len()
     }

@@ -1,4 +1,4 @@
-//! Pure machines: queues, and the routing to them. No clock, no random, no I/O.
+//! Pure state machines for queues and routing. No clock, no randomness, no I/O.
 //!
 //! ```text
 //!   on every replica                     on the leader only

@@ -9,7 +9,7 @@ use crate::annotations;
 /// Bytes of an encoded message that are lengths and the format of its properties.
 pub(crate) const FRAMING_BYTES: u64 = 17;
 
-/// Puts a message at the end of a buffer.
+/// Appends a message to `out`.
 pub fn encode(message: &Message, out: &mut impl Write) {
     out.write_bytes(message.exchange.as_str().as_bytes());
     out.write_bytes(message.routing_key.as_str().as_bytes());
@@ -31,7 +31,7 @@ pub(crate) fn encoded(message: &Message) -> Bytes {
 ///
 /// # Errors
 ///
-/// [`Malformed`] where the bytes are not what [`encode`] writes.
+/// [`Malformed`] if the bytes are not what [`encode`] writes.
 pub fn decode(bytes: Bytes) -> Result<Message, Malformed> {
     let mut from = Reader::new(bytes);
     let name = |_| Malformed::NotText { field: "name" };

@@ -1,4 +1,4 @@
-//! Numbers of messages, as ranges: what is settled together mostly follows each other.
+//! Message numbers stored as ranges, because messages that are settled together are usually consecutive.
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ const RANGE_BYTES: usize = 12;
 /// Numbers of messages, in the order in which they were given.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Numbers {
-    /// First number, and how many follow each other.
+    /// The first number and the length of each range.
     ranges: Vec<(u64, u32)>,
 }
 
 impl Numbers {
-    /// These numbers.
+    /// Compresses `numbers` into ranges.
     #[must_use]
     pub fn of(numbers: &[u64]) -> Self {
         let mut ranges: Vec<(u64, u32)> = Vec::new();
@@ -32,7 +32,7 @@ impl Numbers {
         Self { ranges }
     }
 
-    /// Each of them.
+    /// Iterates over the numbers.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         self.ranges.iter().flat_map(|(first, count)| *first..first.saturating_add(u64::from(*count)))
     }
@@ -61,9 +61,10 @@ impl Numbers {
     }
 }
 
-/// Returns the last number of a set within a range, by bisection. `next` returns the set's first number from one on.
+/// Returns the last number of a set within `range`, by bisection. `next` returns the set's first number at or after its
+/// argument.
 pub(crate) fn last_in(mut range: Range<u64>, next: impl Fn(u64) -> Option<u64>) -> Option<u64> {
-    // It is mostly near the end, and a look far from there may read a page.
+    // The result is usually near the end, and a probe far from there may read a page.
     let (mut found, mut step) = (None, 1_u64);
     while !range.is_empty() {
         let probe = range.end - step.min((range.end - range.start).div_ceil(2));

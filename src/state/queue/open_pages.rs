@@ -1,23 +1,23 @@
-//! Which queues of a shard have pages open: together no more than so many, however many queues there are.
+//! Tracks which queues of a shard have open pages, and bounds the total regardless of the number of queues.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{Queue, QueueId};
 
-/// Pages of a shard that commands may leave unpacked, of some 8 KiB each. One queue has far fewer.
+/// How many pages of a shard commands may leave unpacked, at about 8 KiB each. A single queue has far fewer.
 pub(crate) const OPEN_PAGES: usize = 256;
 
-/// It differs between replicas, and nothing of their state depends on it.
+/// Local to each replica. The replicated state does not depend on it.
 #[derive(Debug, Default)]
 pub(crate) struct OpenPages {
-    /// Queues, the one that was changed last at the end, and the pages that each had when it last had any.
+    /// Queues, least recently changed first, each with its last non-zero count of open pages.
     queues: VecDeque<(QueueId, usize)>,
-    /// Of all these.
+    /// The sum of the counts in `queues`.
     pages: usize,
 }
 
 impl OpenPages {
-    /// A queue was changed. Where too many pages are open now, those of the queues that were changed longest ago are packed.
+    /// Records that a queue changed. If too many pages are open now, packs those of the least recently changed queues.
     pub(crate) fn changed(&mut self, id: QueueId, queues: &mut BTreeMap<QueueId, Queue>) {
         let pages = queues.get(&id).map_or(0, Queue::unpacked_pages);
         if pages == 0 {

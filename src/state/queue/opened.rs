@@ -1,4 +1,4 @@
-//! An entry of the log, opened: the messages that it put into queues.
+//! Decodes a log entry into the messages that it added to queues.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ impl OpenedEntry {
         Self::of(Commands(Reader::new(commands)).filter(|command| !matches!(command, Command::Operation { .. })))
     }
 
-    /// Opens an entry, of which these requests were not taken: see [`ShardMachine::left_out`](crate::ShardMachine::left_out).
+    /// Opens an entry, skipping the requests in `left_out`, which were not applied: see
+    /// [`ShardMachine::left_out`](crate::ShardMachine::left_out).
     #[must_use]
     pub fn new(entry: Bytes, left_out: &[u32]) -> Self {
         let taken = requests(entry).filter(|(request, _)| !left_out.contains(request));
@@ -55,8 +56,8 @@ impl OpenedEntry {
         self.prepared.get(&id).map(Vec::as_slice)
     }
 
-    /// A message. An entry that was written again without what is not needed has empty ones in the place of those, or none
-    /// where no other of their queue follows.
+    /// Returns a message. In a compacted entry, a dropped message is empty, or absent if no other message of its queue
+    /// follows.
     #[must_use]
     pub fn message(&self, queue: QueueId, ordinal: u32) -> Option<&Bytes> {
         let at = self.queues.binary_search_by_key(&queue, |(queue, _)| *queue).ok()?;
@@ -75,7 +76,7 @@ fn collect_all(publish: &Publish, found: &mut Vec<(QueueId, Vec<Bytes>)>) {
     publish.targets.iter().for_each(|target| collect(target.queue, publish.message.clone(), found));
 }
 
-/// Puts what belongs to the same queue together, in its order.
+/// Groups the messages by queue, keeping their order.
 fn by_queue(mut found: Vec<(QueueId, Vec<Bytes>)>) -> Vec<(QueueId, Vec<Bytes>)> {
     if found.len() > 1 {
         found.sort_by_key(|(queue, _)| *queue);
@@ -90,7 +91,8 @@ fn by_queue(mut found: Vec<(QueueId, Vec<Bytes>)>) -> Vec<(QueueId, Vec<Bytes>)>
     found
 }
 
-/// The requests of an entry: position, and commands. Ends where it cannot be read, as on every replica.
+/// Returns the position and commands of each request in an entry. Stops at the first that cannot be decoded, as every
+/// replica does.
 fn requests(entry: Bytes) -> impl Iterator<Item = (u32, Bytes)> {
     let mut from = Reader::new(entry);
     (0..).map_while(move |position| {
@@ -112,8 +114,8 @@ impl Iterator for Commands {
     }
 }
 
-/// The entry with only those messages that are wanted or prepared. Before each of them, others of its queue are empty, so that ordinals
-/// stay what they are; nothing else is left of it.
+/// Returns the entry with only the wanted or prepared messages. Earlier messages of the same queue become empty
+/// placeholders, so that ordinals do not change. Everything else is dropped.
 pub(crate) fn compact(
     entry: Bytes,
     left_out: &[u32],
@@ -122,7 +124,7 @@ pub(crate) fn compact(
 ) -> Result<Bytes, Malformed> {
     let mut out = BytesMut::with_capacity(entry.len());
     let mut queues: BTreeMap<QueueId, Compacted> = BTreeMap::new();
-    // Counts a queue's next message. Where that is wanted, it puts the empty ones that go before it.
+    // Counts a queue's next message. If it is wanted, writes the placeholders that precede it.
     let mut keeps = |queue: QueueId, out: &mut BytesMut| {
         let Compacted { seen, put } = queues.entry(queue).or_default();
         *seen += 1;
@@ -173,12 +175,12 @@ pub(crate) fn compact(
             end = out.len();
         }
     }
-    // Requests behind the last one of which something is left have no place to keep.
+    // Trailing empty requests are not needed to preserve positions.
     out.truncate(end);
     Ok(out.freeze())
 }
 
-/// How far an entry's messages for one queue were gone through, and how many of them were put, empty ones included.
+/// How many of an entry's messages for one queue were seen, and how many were written, including placeholders.
 #[derive(Default)]
 struct Compacted {
     seen: u32,

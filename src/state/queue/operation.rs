@@ -1,5 +1,5 @@
-//! The commands of level 9 but `Put`. Each is an operation in Postcard, followed by its messages, which are never copied when
-//! they are read. Postcard goes by position: new variants come last, and no type in here gets another field.
+//! The level 9 commands other than `Put`. Each is an operation in Postcard, followed by its messages, which are read
+//! without copying. Postcard encodes by position: new variants come last, and no type in here may get another field.
 
 use ferrymq_core::DeathReason;
 use serde::{Deserialize, Serialize};
@@ -109,8 +109,8 @@ pub(crate) enum Operation {
 
 /// All of these need level 9.
 impl CommandWriter {
-    /// Sets the rules of a queue, which is made where it is not there yet. Only a higher revision changes anything, unless the
-    /// queue has the one that this `replaces`: a catalogue that was restored may be behind its shards.
+    /// Sets the rules of a queue, creating it if necessary. Only a higher revision takes effect, unless the queue's
+    /// revision equals `replaces`: a restored catalogue may be behind its shards.
     pub fn configure(&mut self, queue: QueueId, config: &QueueConfig, replaces: Option<u64>) {
         self.operation(&Operation::Configure { queue, config: Box::new(config.clone()), replaces }, &[]);
     }
@@ -122,7 +122,8 @@ impl CommandWriter {
         self.operation(&Operation::Fail { queue, node, term, held: held.to_vec() }, &[]);
     }
 
-    /// Writes what the leader of a term has found. It has no effect in another term, whose leader may have delivered the messages.
+    /// Writes the enforcement that the leader of `term` has decided. It has no effect in another term, whose leader may
+    /// have delivered the messages.
     pub fn enforce(&mut self, queue: QueueId, term: u64, found: &Enforcement) {
         if let Some(taken) = found.taken {
             self.operation(&Operation::Held { queue, term, taken }, &[]);
@@ -135,8 +136,8 @@ impl CommandWriter {
         }
     }
 
-    /// Sets the shard's time back to this one, in milliseconds since 1970, or to the stamp of its entry where that is later. It has
-    /// no effect in another term.
+    /// Sets the shard's clock back to `time`, in milliseconds since 1970, or to the entry's timestamp if that is later.
+    /// It has no effect in another term.
     pub fn rewind(&mut self, term: u64, time: u64) {
         self.operation(&Operation::Rewind { term, time }, &[]);
     }
@@ -147,8 +148,8 @@ impl CommandWriter {
         self.operation(&Operation::SkipSequences, &[]);
     }
 
-    /// At the source: records where outbound messages go. It has no effect where others of their queue were routed since they were
-    /// listed.
+    /// At the source: records the targets of outbound messages. It has no effect if other messages of their queue were
+    /// routed since they were listed.
     pub fn route(&mut self, routes: Routes) {
         self.settled += routes.copies();
         self.operation(&Operation::Route(routes), &[]);
@@ -195,7 +196,7 @@ impl CommandWriter {
         self.operation(&Operation::Abort(id), &[]);
     }
 
-    /// Asks a shard what it has of a transaction. The result is `Prepared`, `Committed` from its home, or `Finished`.
+    /// Asks a shard for its state of a transaction. The result is `Prepared`, `Committed` from its home, or `Finished`.
     pub fn inquire(&mut self, id: TransactionId) {
         self.operation(&Operation::Inquire(id), &[]);
     }

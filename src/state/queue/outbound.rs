@@ -36,12 +36,12 @@ use crate::{
     values::{ensure, read_extended, read_value, restore_rows, save_rows, write_value},
 };
 
-/// No shard counts so far; a saved state that claims less leaves room to count on.
+/// No shard reaches this sequence. A snapshot that claims less leaves room to count on without overflow.
 const MAX_SEQUENCE: u64 = 1 << 62;
 /// This is more than a shard can use for long, so its sequence does not run ahead of the time.
 const SEQUENCES_PER_MILLISECOND: u64 = 1 << 14;
 
-/// A queue from which messages are on their way. It is remembered until the last has arrived, also beyond its deletion.
+/// A queue that has outbound messages. It is remembered until the last one has arrived, even if the queue is deleted.
 #[derive(Debug, Clone)]
 pub(crate) struct Origin {
     /// Its last configuration that had a dead-letter exchange.
@@ -52,7 +52,7 @@ pub(crate) struct Origin {
     /// These are still in the queue, so they are counted, compacted and deleted with it.
     pub(crate) delayed: Schedule,
     pub(crate) dead: Schedule,
-    /// Its letters in `dead` and in flows: each keeps its entry by itself.
+    /// Its letters in `dead` and in flows. Each holds its own reference to its entry.
     pub(crate) pinned: Amount,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Outbound {
     /// The last number that was used as a sequence or a version.
     sequence: u64,
     pub(crate) origins: BTreeMap<QueueId, Origin>,
-    /// Letters by sequence. None is empty.
+    /// Letters by sequence. No flow is empty.
     pub(crate) flows: BTreeMap<Flow, Table<Letter>>,
     pinned: Entries,
     pages: Option<Arc<dyn PageStore>>,
@@ -105,7 +105,7 @@ impl Outbound {
         self.sequence = self.sequence.max(floor);
     }
 
-    /// Returns an origin, which is made where it is not there.
+    /// Returns the origin for `queue`, creating it if necessary.
     pub(crate) fn origin(&mut self, queue: QueueId) -> &mut Origin {
         self.origins.entry(queue).or_insert_with(|| {
             self.sequence += 1;
@@ -138,7 +138,8 @@ impl Outbound {
         has_changed
     }
 
-    /// Follows the shard's time back: dead letters that were due stay so, and the others wait for as long as they had left.
+    /// Adjusts to a rewind of the shard's clock: dead letters that were due stay due, and the others keep their
+    /// remaining wait.
     pub(crate) fn rewind(&mut self, from: u64, to: u64) {
         for origin in self.origins.values_mut().filter(|origin| origin.dead.last_due().is_some_and(|due| due > to)) {
             let before = mem::replace(&mut origin.dead, Schedule::new(self.pages.clone()));
@@ -147,7 +148,7 @@ impl Outbound {
                 let due = (letter.due().min(to) + left).max(origin.dead.last_due().unwrap_or(0));
                 origin.dead.insert(due, letter);
             }
-            // Routes that are on their way name letters by their old keys.
+            // Routes in flight refer to letters by their old keys.
             self.sequence += 1;
             origin.version = self.sequence;
         }
@@ -192,7 +193,7 @@ impl Outbound {
         }
     }
 
-    /// Whether a letter that has left its queue lies in this entry.
+    /// Whether `entry` holds a letter that has left its queue.
     pub(crate) fn pins(&self, entry: u64) -> bool {
         self.pinned.needs(entry)
     }
@@ -217,7 +218,7 @@ impl Outbound {
         })
     }
 
-    /// Fills an empty one, and counts its letters in `entries`.
+    /// Restores into an empty `Outbound`, and counts its letters in `entries`.
     pub(crate) fn restore(&mut self, from: &mut impl Fields, entries: &mut Entries) -> Result<(), Malformed> {
         self.sequence = from.u64("sequence")?;
         ensure(self.sequence <= MAX_SEQUENCE, "sequence", self.sequence)?;

@@ -1,4 +1,4 @@
-//! What a shard answers to each request of an entry.
+//! A shard's reply to each request of an entry.
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_wire::{Malformed, Reader, Write};
@@ -9,27 +9,27 @@ use crate::{
     values::{read_value, write_value},
 };
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// It took effect, now or earlier.
     Applied,
-    /// It took effect, now or earlier, but for messages for these queues, which are gone. Where the request came again, the
-    /// messages may have been there before their queue went.
+    /// It took effect, now or earlier, except for messages to these deleted queues. If the request is a retry, the
+    /// messages may have been stored before their queue was deleted.
     Missed {
         /// The queues.
         queues: Vec<QueueId>,
     },
     /// It took effect, now or earlier, and some of its commands have results. Only commands of level 9 have any.
     Answered {
-        /// The queues that are gone, as in [`Outcome::Missed`]; mostly none.
+        /// The deleted queues, as in [`Outcome::Missed`]; usually none.
         missed: Vec<QueueId>,
-        /// The results, which are the same each time that the request comes.
+        /// The results, which are the same for every retry of the request.
         results: Vec<CommandResult>,
     },
-    /// It came before its time: this one is wanted first.
+    /// It arrived too early: request `expected` must be applied first.
     OutOfOrder {
-        /// The sequence that is wanted.
+        /// The next sequence that the shard expects.
         expected: u64,
     },
     /// A later run of its node is known: it has no effect, now or later.
@@ -66,11 +66,11 @@ pub(crate) fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
     out.freeze()
 }
 
-/// The outcomes of an entry's requests, in their order, from what its application answered.
+/// Decodes the reply from applying an entry into the outcomes of its requests, in order.
 ///
 /// # Errors
 ///
-/// [`Malformed`] where it is no such answer.
+/// [`Malformed`] if `reply` is not such a reply.
 pub fn decode_outcomes(reply: Bytes) -> Result<Vec<Outcome>, Malformed> {
     let mut from = Reader::new(reply);
     let mut outcomes = Vec::new();

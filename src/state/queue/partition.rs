@@ -1,5 +1,5 @@
-//! Which partition of a topic a key belongs to. Kafka's default partitioner has the same answer for the same key, so that
-//! clients of either protocol find a key in one place. The answer is never changed: it would move keys.
+//! Maps a key to a partition of a topic. The result equals that of Kafka's default partitioner, so clients of either
+//! protocol find a key in the same partition. The mapping must never change, as that would move keys.
 
 /// The partition of a key: its murmur2 hash as Kafka computes it, without its sign, modulo the number of partitions.
 #[must_use]
@@ -10,7 +10,7 @@ pub fn partition_of(key: &[u8], partitions: std::num::NonZeroU32) -> u32 {
 fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const MULTIPLIER: u32 = 0x5bd1_e995;
-    // The length is part of the hash as a 32-bit number, which keys are far from.
+    // The hash includes the length as a 32-bit number. Keys are far shorter than that limit.
     let length = u32::try_from(key.len()).unwrap_or(u32::MAX);
     let (words, rest) = key.as_chunks::<4>();
     let mut hash = words.iter().fold(SEED ^ length, |hash, word| {

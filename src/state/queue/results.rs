@@ -11,11 +11,11 @@ use crate::{
     values::{restore_list, save_list},
 };
 
-/// A shard remembers the results of so many of a node's last requests. A node must therefore not send request `n + RESULT_WINDOW`
-/// before it has the outcome of request `n`.
+/// How many of a node's latest requests a shard remembers results for. A node must therefore not send request `n +
+/// RESULT_WINDOW` before it has the outcome of request `n`.
 pub const RESULT_WINDOW: u64 = 4;
 
-/// What came of commands that are no plain success. It is stored by position: new variants come last.
+/// A command result other than plain success. It is stored by position: new variants come last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandResult {
     /// A full queue has refused publishes. A request has one of these for each such queue.
@@ -32,20 +32,21 @@ pub enum CommandResult {
     Transaction {
         /// The transaction.
         id: TransactionId,
-        /// Its state behind the command.
+        /// Its state after the command.
         state: TransactionState,
     },
 }
 
-/// By node and sequence, for the requests that have any.
+/// Results by node and sequence, for the requests that have any.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Results(BTreeMap<u64, BTreeMap<u64, Vec<CommandResult>>>);
 
 impl Results {
-    /// Notes a request that was taken.
+    /// Records the results of an applied request.
     pub(crate) fn record(&mut self, request: &Request, results: &[CommandResult]) {
         if let Some(known) = self.0.get_mut(&request.node) {
-            // A new run begins at 1, and so does every node in a shard that replaces another: that clears all.
+            // A new run starts at sequence 1, as does every node in a replacement shard. That clears all of the node's
+            // results.
             let window = request.sequence.saturating_sub(RESULT_WINDOW - 1)..request.sequence;
             known.retain(|sequence, _| window.contains(sequence));
             if known.is_empty() {
@@ -57,7 +58,7 @@ impl Results {
         }
     }
 
-    /// Returns the results of a request that was taken earlier.
+    /// Returns the results of a request that was applied earlier.
     pub(crate) fn of(&self, request: &Request) -> Vec<CommandResult> {
         self.0.get(&request.node).and_then(|known| known.get(&request.sequence)).cloned().unwrap_or_default()
     }

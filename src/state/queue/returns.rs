@@ -1,4 +1,4 @@
-//! How often the messages of a queue came back: a table of its own, of which little is in memory however many did.
+//! The requeue counts of a queue's messages, in a separate table that uses little memory however many were requeued.
 
 use std::{mem, sync::Arc};
 
@@ -7,12 +7,13 @@ use ferrymq_wire::{Fields, Malformed, Write};
 
 use crate::saved::Pieces;
 
-/// Messages that share a row, which is about as large as a run then.
+/// Messages per row. This makes a row about as large as a run.
 const BLOCK: u64 = 16;
-/// Rows that may be outside the pages. These are never packed, and messages come back also while publishers wait for memory.
+/// How many rows may be outside the pages. Such rows are never packed, and requeues continue while publishers wait for
+/// memory.
 const LAST_ROWS: usize = 7;
 
-/// The returns of messages that follow each other; one of them at least came back.
+/// The requeue counts of consecutive messages. At least one is not zero.
 #[derive(Debug, Clone)]
 struct Block {
     /// Their numbers, divided by [`BLOCK`].
@@ -25,14 +26,14 @@ impl Block {
         Self { index, returns: [0; BLOCK as usize] }
     }
 
-    /// Those that came back, and how often.
+    /// Returns the requeued messages and their counts.
     fn returned(&self) -> impl Iterator<Item = (u64, u32)> {
         let numbers = (0..BLOCK).map(move |offset| self.index * BLOCK + offset);
         numbers.zip(self.returns).filter(|(_, returns)| *returns > 0)
     }
 }
 
-/// Mostly a byte a message.
+/// Usually packs into one byte per message.
 impl Row for Block {
     fn key(&self) -> u64 {
         self.index
@@ -52,11 +53,11 @@ impl Row for Block {
     }
 }
 
-/// How often each message was handed out and came back.
+/// How often each message was delivered and requeued.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Returns {
     blocks: Table<Block>,
-    /// Messages that came back.
+    /// The number of messages that were requeued.
     messages: u64,
 }
 
@@ -65,13 +66,13 @@ impl Returns {
         Self { blocks: Table::new(pages), messages: 0 }
     }
 
-    /// 0 where it never came back.
+    /// Returns 0 if the message was never requeued.
     pub(crate) fn get(&self, number: u64) -> u32 {
         let Some((_, block)) = self.blocks.with_key(number / BLOCK) else { return 0 };
         block.returns.get((number % BLOCK) as usize).copied().unwrap_or(0)
     }
 
-    /// With 0, nothing is kept of the message.
+    /// A count of 0 removes the message from the table.
     pub(crate) fn set(&mut self, number: u64, returns: u32) {
         let (at, mut block) = match self.blocks.with_key(number / BLOCK) {
             Some((at, block)) => (Some(at), block),
@@ -107,7 +108,7 @@ impl Returns {
         (upto - upto % BLOCK..=upto).for_each(|number| self.set(number, 0));
     }
 
-    /// A page is lost, and a message that came back may be taken for one that did not.
+    /// Whether a page is lost, so that a requeued message may appear as never requeued.
     pub(crate) fn is_broken(&self) -> bool {
         self.messages > 0 && self.blocks.is_broken()
     }

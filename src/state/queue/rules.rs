@@ -1,4 +1,4 @@
-//! The rules of a queue, and what they need to know of its messages. A queue that uses none has nothing of this.
+//! The rules of a queue, and the per-message data that they need. A queue without rules has none of this state.
 
 mod lanes;
 mod spans;
@@ -27,11 +27,12 @@ use crate::{
     values::{ensure, read_extended, restore_list, save_list, write_value},
 };
 
-/// In a quorum queue: the priority of a message that names none, and the highest.
+/// The default and the maximum priority in a quorum queue.
 const QUORUM_PRIORITY: u8 = 4;
 const QUORUM_MAX_PRIORITY: u8 = 31;
 
-/// What the catalogue tells a shard of a queue. The names are there for dead letters, which outlive the queue.
+/// A queue's configuration, sent from the catalogue to its shard. The names are needed for dead letters, which outlive
+/// the queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueConfig {
     /// Grows with each change.
@@ -78,7 +79,7 @@ impl Amount {
     }
 }
 
-/// A value for all messages that were there before a rule was.
+/// A value for all messages that arrived before a rule was set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Backfill {
     upto: u64,
@@ -93,16 +94,16 @@ impl Backfill {
 
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Summary {
-    /// When the messages expire that came before the first configuration.
+    /// The expiry time of messages that arrived before the first configuration.
     expiry: Option<Backfill>,
     /// While bytes are limited: the average size of the messages that came before the limit.
     pub(crate) sizes: Option<Backfill>,
-    /// Of all bodies, while bytes are limited.
+    /// The total size of all bodies, while bytes are limited.
     bytes: u64,
-    /// All that ever left the queue or came back to it.
+    /// The running total of all removals and requeues.
     pub(crate) released: Amount,
-    /// That, and what was not ready, when the leader last looked. As both only add up, their difference is right also where
-    /// settlements have overtaken the leader's report.
+    /// `released` plus the messages that were not ready, as of the leader's last report. Both are running totals, so
+    /// their difference is correct even if settlements have overtaken the report.
     pub(crate) taken: Amount,
     /// Since the queue was last empty, messages may have left before older ones were delivered.
     pub(crate) is_reordered: bool,
@@ -111,7 +112,7 @@ pub(crate) struct Summary {
 #[derive(Debug, Clone)]
 pub(crate) struct Rules {
     pub(crate) config: Option<Arc<QueueConfig>>,
-    /// Those of the configuration; empty without one.
+    /// The attributes from `config`; empty without one.
     pub(crate) attributes: QueueAttributes,
     pub(crate) summary: Summary,
     /// What a restored queue may have on top of its limits: docs/decisions/0055.
@@ -122,7 +123,7 @@ pub(crate) struct Rules {
     /// present one, so messages become due in their order.
     shorter_delays: Vec<Backfill>,
     pub(crate) failures: Returns,
-    /// Messages that prepared transactions settle, each with the removal that waits for the lock to go.
+    /// Messages that prepared transactions settle, each with any removal that is deferred until it is unlocked.
     pub(crate) locks: BTreeMap<u64, Option<Reason>>,
 }
 
@@ -200,7 +201,7 @@ impl Rules {
         limit.is_some_and(|limit| u64::from(failures) > limit)
     }
 
-    /// Returns what a priority counts as now.
+    /// Returns the effective priority under the current rules.
     pub(crate) fn rank(&self, priority: Option<u8>) -> u8 {
         match self.attributes.queue_type {
             Some(QueueType::Quorum) => priority.unwrap_or(QUORUM_PRIORITY).min(QUORUM_MAX_PRIORITY),
@@ -247,12 +248,12 @@ impl Rules {
         self.summary.sizes.map_or(0, |earlier| earlier.of(number).unwrap_or_else(|| self.spans.get(number).bytes))
     }
 
-    /// Returns all that is in a queue of this length.
+    /// Returns the total amount in a queue whose length is `messages`.
     pub(crate) fn total(&self, messages: u64) -> Amount {
         Amount { messages, bytes: self.summary.bytes }
     }
 
-    /// Returns what the queue does when it is full; none where it has no limit.
+    /// Returns what the queue does when it is full, or `None` if it has no limit.
     pub(crate) fn overflow(&self) -> Option<Overflow> {
         let QueueAttributes { max_length, max_length_bytes, overflow, .. } = self.attributes;
         max_length.or(max_length_bytes).map(|_| overflow.unwrap_or(Overflow::DropHead))
@@ -279,19 +280,19 @@ impl Rules {
         self.allowance = self.allowance.at_most(self.total(length));
     }
 
-    /// Whether a queue of this length refuses so much more.
+    /// Whether a queue with `length` messages refuses to add `more`.
     pub(crate) fn refuses(&self, length: u64, more: Amount) -> bool {
         let held = self.summary.taken.minus(self.summary.released);
         self.overflow().is_some_and(|overflow| overflow != Overflow::DropHead)
             && self.is_over_limit(self.total(length).minus(held).plus(more))
     }
 
-    /// Returns the configuration where it has a dead-letter exchange.
+    /// Returns the configuration if it has a dead-letter exchange.
     pub(crate) fn dead_letters(&self) -> Option<&Arc<QueueConfig>> {
         self.config.as_ref().filter(|config| config.attributes.dead_letter_exchange.is_some())
     }
 
-    /// Whether a page is lost, so that nothing that was read may be believed.
+    /// Whether a page is lost, so that no value that was read can be trusted.
     pub(crate) fn is_broken(&self) -> bool {
         self.spans.rows.is_broken()
     }

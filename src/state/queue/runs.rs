@@ -1,5 +1,5 @@
-//! Which messages a queue has, and in which entries of the log they lie: a run for all messages that an entry put into one
-//! queue, however many and however big. Of a long queue, only the runs at its ends are in memory as they are.
+//! Maps a queue's messages to the log entries that hold them. One run covers all messages that an entry added to one
+//! queue, whatever their number and size. In a long queue, only the runs at both ends are unpacked in memory.
 
 mod log;
 mod save;
@@ -8,11 +8,11 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use ferrymq_pages::{At, PageStore, Row, Table, Unpacker, put_number, put_signed};
 
-/// The numbers that a log may skip to. No queue counts as far as the first by itself: that takes 35 years at a million messages a
-/// second. Behind the last there is room to count on.
+/// The numbers that a log may skip to. No queue reaches the lower bound by counting: that takes 35 years at a million
+/// messages a second. The upper bound leaves room to count on.
 pub const SKIPPED_TO: RangeInclusive<u64> = RangeInclusive::new(1 << 50, 1 << 61);
 
-/// Where a message lies: it is the one with this ordinal among those that the entry put into its queue.
+/// The location of a message: its entry, and its ordinal among that entry's messages for the same queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Location {
     /// The entry's index in its shard's log.
@@ -21,26 +21,27 @@ pub struct Location {
     pub ordinal: u32,
 }
 
-/// Messages of one entry, which follow each other in the queue.
+/// Consecutive messages of a queue that are in the same entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Run {
     /// Number of its first message.
     first: u64,
-    /// Messages that there were, and that there are.
+    /// The original number of messages, and how many of them remain.
     count: u32,
     live: u32,
-    /// Where its first message lies.
+    /// The location of its first message.
     place: Location,
-    /// When the entry was taken: milliseconds since 1970.
+    /// When the entry was appended, in milliseconds since 1970.
     time: u64,
-    /// Bytes of the messages that there are; where some have gone, by their average.
+    /// The bytes of the remaining messages, estimated from the average size once some were removed.
     bytes: u64,
-    /// A bit for each message that has gone, where some have.
+    /// A bitmap of the removed messages, if there are any.
     gone: Option<Box<[u64]>>,
 }
 
 impl Run {
-    /// A whole run, without the messages whose bits are set; none where there is not a bit for each message.
+    /// Removes the messages whose bits are set in `gone` from a complete run. Returns `None` if the bitmap does not
+    /// match the message count.
     fn without(self, gone: Vec<u64>) -> Option<Self> {
         let Some(last) = gone.last() else { return Some(self) };
         let bits_of_last = self.count % 64;
@@ -91,7 +92,7 @@ impl Run {
     }
 }
 
-/// Behind another run, mostly ten bytes.
+/// A run that follows another usually packs into ten bytes.
 impl Row for Run {
     fn key(&self) -> u64 {
         self.first
@@ -127,7 +128,7 @@ impl Row for Run {
     }
 }
 
-/// Behind the last message, entry, and time of a run; zeros where there is none.
+/// Returns a run's exclusive end, entry and time, or zeros if there is no run.
 fn ends(run: Option<&Run>) -> (u64, u64, u64) {
     run.map_or((0, 0, 0), |run| (run.end(), run.place.entry, run.time))
 }
@@ -139,7 +140,7 @@ pub(crate) struct Runs {
     runs: Table<Run>,
     live: u64,
     bytes: u64,
-    /// The last entry that put messages, and how many. Of no use once the next entry is applied: it is not saved.
+    /// The last entry that added messages, and how many. Not saved, as it is useless once the next entry is applied.
     filling: Option<(u64, u32)>,
 }
 
@@ -156,12 +157,12 @@ impl Runs {
         self.bytes
     }
 
-    /// Number of the last message that there ever was.
+    /// Returns the last message number that was ever used.
     pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
-    /// Puts a message at the end, and gives its number. Entries come in their order, and the messages of each in theirs.
+    /// Appends a message, and returns its number. Entries, and the messages within each, must be pushed in order.
     pub(crate) fn push(&mut self, place: Location, time: u64, bytes: u64) -> u64 {
         self.last += 1;
         self.live += 1;
@@ -184,7 +185,7 @@ impl Runs {
         self.last
     }
 
-    /// Removes a message, and gives the entry in which it lay.
+    /// Removes a message, and returns the entry that held it.
     pub(crate) fn remove(&mut self, number: u64) -> Option<u64> {
         let (entry, bytes, live) = self.runs.update(self.find(number), |run| {
             let before = run.bytes;
@@ -199,7 +200,7 @@ impl Runs {
         Some(entry)
     }
 
-    /// Where a message lies, if it is there.
+    /// Returns the location of a message, if it is in the queue.
     pub(crate) fn place(&self, number: u64) -> Option<Location> {
         self.runs.look(self.find(number), |run| {
             let offset = offset_in(run, number).filter(|offset| run.has(*offset))?;
@@ -214,15 +215,16 @@ impl Runs {
             run.next_live(offset).map(|offset| run.first + u64::from(offset))
         };
         let from = self.find(number);
-        // Mostly it is the one with that number.
+        // Usually the result is `number` itself.
         let here = self.runs.look(from, next_of)?;
         here.or_else(|| self.runs.iter_from(from).find_map(|run| next_of(&run)))
     }
 
-    /// The last message that has gone while one before it is there; 0 where there is none. Goes through all runs where there is one.
+    /// Returns the last removed message that follows a remaining one, or 0 if there is none. Scans all runs if there is
+    /// one.
     pub(crate) fn last_gap(&self) -> u64 {
         let (mut gap, mut end) = (0, self.first());
-        // What a log has skipped was never there, and none of its messages goes before an older one.
+        // Numbers that a log skipped never had messages, and a log always removes its oldest messages first.
         if end + self.live > self.last || self.last >= *SKIPPED_TO.start() {
             return 0;
         }
@@ -239,42 +241,42 @@ impl Runs {
         if end > self.last { gap } else { self.last }
     }
 
-    /// The entries in which this message and those after it lie, in order, with their bytes that are live.
+    /// Returns the entries that hold the messages from `number` on, in order, each with its live bytes.
     pub(crate) fn entries_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> {
         let runs = self.runs.iter_from(self.find(number));
         runs.filter(|run| run.live > 0).map(|run| (run.place.entry, run.bytes))
     }
 
-    /// Every entry in which a message lies, with how many lie there.
+    /// Returns every entry that holds live messages, with their count.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, u32)> {
         self.runs.iter().filter(|run| run.live > 0).map(|run| (run.place.entry, run.live))
     }
 
-    /// Whether a message lies there.
+    /// Whether there is a live message at `place`.
     pub(crate) fn has(&self, place: Location) -> bool {
         let at = self.runs.find(|run| (run.place.entry, run.place.ordinal + run.count) <= (place.entry, place.ordinal));
         let has = |run: &Run| place.ordinal.checked_sub(run.place.ordinal).is_some_and(|offset| run.has(offset));
         self.runs.look(at, |run| run.place.entry == place.entry && has(run)) == Some(true)
     }
 
-    /// Messages that the entry has put into the queue so far, where that is the last one that put any.
+    /// Returns how many messages `entry` has added to the queue so far, if it is the last entry that added any.
     pub(crate) fn ordinals_used(&self, entry: u64) -> u32 {
         self.filling.filter(|(last, _)| *last == entry).map_or(0, |(_, used)| used)
     }
 
-    /// Returns where the entry's next message for the queue lies, whether or not that is stored.
+    /// Returns the location of the entry's next message for the queue, whether or not that message is stored.
     pub(crate) fn use_ordinal(&mut self, entry: u64) -> Location {
         let ordinal = self.ordinals_used(entry);
         self.filling = Some((entry, ordinal + 1));
         Location { entry, ordinal }
     }
 
-    /// Returns when a message came that is there.
+    /// Returns the arrival time of a message that is in the queue.
     pub(crate) fn time_of(&self, number: u64) -> Option<u64> {
         self.runs.look(self.find(number), |run| run.time)
     }
 
-    /// Lets the last messages, as far as they are stamped after this time, count as having come at it.
+    /// Restamps the trailing messages whose timestamps are after `time` with `time`.
     pub(crate) fn rewind(&mut self, time: u64) {
         // Only live runs are the same on every replica.
         let mut next = self.runs.last_that(|run| run.live > 0 && run.time <= time).map_or(0, |run| run.end());
@@ -285,7 +287,7 @@ impl Runs {
         while let Some(end) = self.runs.update(self.find(next), restamp) {
             next = end;
         }
-        // A search goes by a copy of each page's first row, which is renewed when the page is packed.
+        // Searches use a copy of each page's first row, which is refreshed when the page is packed.
         self.runs.close();
     }
 
@@ -297,9 +299,9 @@ impl Runs {
         self.runs.close();
     }
 
-    /// The run with this message, or the one that follows.
+    /// Finds the run that contains `number`, or else the next run.
     fn find(&self, number: u64) -> At {
-        // What is settled is mostly at the front.
+        // Settled messages are usually at the front.
         if self.runs.first_at_hand().is_some_and(|run| run.end() > number) {
             return At::FIRST;
         }

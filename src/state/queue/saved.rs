@@ -1,4 +1,4 @@
-//! A shard's state as it was at a moment, to be written while the shard goes on.
+//! A snapshot of a shard's state, which is written while the shard keeps running.
 
 use std::collections::BTreeSet;
 
@@ -16,26 +16,26 @@ use crate::{
 };
 
 pub(crate) const FORMAT: u8 = 2;
-/// The same, with queues that are gone, and those that are to go with their last consumer, behind the rest.
+/// `FORMAT`, followed by the deleted queues and the auto-delete queues.
 pub(crate) const FORMAT_WITH_GONE: u8 = 3;
-/// The same, with all of level 9 behind that. Only a shard that has used any of it writes this.
+/// `FORMAT_WITH_GONE`, followed by all level 9 state. Only a shard that has used a level 9 feature writes this.
 pub(crate) const FORMAT_WITH_RULES: u8 = 4;
 /// The format in which each run took forty bytes; it is still read.
 pub(crate) const FORMAT_OF_WHOLE_RUNS: u8 = 1;
-/// Bytes that gather before they are passed on.
+/// How many bytes are buffered before a flush.
 const PIECE: usize = 64 << 10;
 
-/// A shard's state as it was at a moment. It shares the pages of long queues with the shard.
+/// A snapshot of a shard's state. It shares the pages of long queues with the shard.
 #[derive(Debug)]
 pub struct SavedShard {
     pub(crate) deduplication: Deduplication,
     pub(crate) queues: Vec<(QueueId, Queue)>,
     pub(crate) left_out: Vec<(u64, Box<[u32]>)>,
-    /// Some of those entries may have only messages of deleted queues.
+    /// Whether some entries in `left_out` may hold only messages of deleted queues.
     pub(crate) is_clearing: bool,
     pub(crate) gone: Gone,
     pub(crate) passing: BTreeSet<QueueId>,
-    /// Where this is 0, no queue has rules and all that follows is empty.
+    /// If this is 0, no queue has rules and all following fields are empty.
     pub(crate) clock: u64,
     pub(crate) results: Results,
     pub(crate) outbound: Outbound,
@@ -43,12 +43,12 @@ pub struct SavedShard {
     pub(crate) transactions: Transactions,
 }
 
-/// The beginning of a saved state, as another shard begins with it that takes the place of this one: no node has sent anything to
-/// that one yet, and each counts from 1 again. What follows the beginning stays as it is.
+/// Rewrites the start of a snapshot for a shard that replaces this one. No node has sent anything to the new shard yet,
+/// so each numbers its requests from 1 again. The rest of the snapshot is unchanged.
 ///
 /// # Errors
 ///
-/// [`Malformed`] where it is no such state, or says less than how far the nodes were.
+/// [`Malformed`] if `beginning` is not from a snapshot, or does not contain the whole deduplication state.
 pub fn begin_anew(beginning: Bytes) -> Result<Bytes, Malformed> {
     let mut from = Reader::new(beginning);
     let mut out = BytesMut::with_capacity(from.left());
@@ -59,7 +59,7 @@ pub fn begin_anew(beginning: Bytes) -> Result<Bytes, Malformed> {
     Ok(out.freeze())
 }
 
-/// Fields that are passed on piece by piece.
+/// Buffers encoded fields, and flushes them in chunks.
 pub(crate) struct Pieces<'a, E> {
     fields: BytesMut,
     pass: &'a mut dyn FnMut(&[u8]) -> Result<(), E>,
@@ -70,7 +70,7 @@ impl<E> Pieces<'_, E> {
         &mut self.fields
     }
 
-    /// Passes on what has gathered, where that is enough. To be called again and again.
+    /// Flushes the buffer if it holds enough. Call this regularly.
     pub(crate) fn pass_on(&mut self) -> Result<(), E> {
         if self.fields.len() < PIECE { Ok(()) } else { self.pass_all() }
     }
@@ -82,7 +82,7 @@ impl<E> Pieces<'_, E> {
     }
 }
 
-/// Writes something by itself.
+/// Runs `write` on its own, and appends its output to `out`.
 #[cfg(test)]
 pub(crate) fn in_pieces(
     out: &mut Vec<u8>,
@@ -104,7 +104,7 @@ impl SavedShard {
     ///
     /// # Errors
     ///
-    /// Those of `pass`, which takes the pieces.
+    /// Any error from `pass`, which receives the pieces.
     pub fn write<E>(&self, pass: &mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         let mut out = Pieces { fields: BytesMut::with_capacity(PIECE * 2), pass };
         let has_gone = !self.gone.is_empty() || !self.passing.is_empty();
@@ -153,8 +153,9 @@ impl SavedShard {
         self.transactions.save(out)
     }
 
-    /// Of the entries with requests that were not taken, those that have only messages of deleted queues. Nothing is written of
-    /// them: who began from a saved state has let go of them earlier, and is to write the same bytes, as a restore compares them.
+    /// Returns the entries in `left_out` that hold only messages of deleted queues. They are not written: a replica
+    /// that started from a snapshot has released them earlier, and all replicas must write the same bytes, because a
+    /// restore compares them.
     fn only_to_be_cleared(&self) -> BTreeSet<u64> {
         if !self.is_clearing || self.left_out.is_empty() {
             return BTreeSet::new();

@@ -37,12 +37,12 @@ use crate::{
     values::{ensure, restore_list},
 };
 
-/// Messages of deleted queues that an entry lets go of, at least: whoever else needs the shard waits for as long as that
-/// takes.
+/// How many messages of deleted queues are released per applied entry, at least. The shard is locked for as long as
+/// that takes.
 const CLEARED_AT_A_TIME: u64 = 50_000;
-/// What a message takes in an entry beside its own bytes.
+/// The overhead of a message in an entry.
 const MESSAGE_BYTES: u64 = 13;
-/// What an entry takes in its log beside its messages: heads of the record, of the entry, and of a request.
+/// The overhead of an entry in the log: the headers of the record, the entry and one request.
 const ENTRY_BYTES: u64 = 84;
 
 /// Where and when an entry was committed; the same on every replica.
@@ -50,9 +50,9 @@ const ENTRY_BYTES: u64 = 84;
 pub struct EntryMetadata {
     /// The entry's index in its shard's log.
     pub entry: u64,
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     pub term: u64,
-    /// Milliseconds since 1970, by the clock of the leader that took it.
+    /// Milliseconds since 1970, by the clock of the leader that appended it.
     pub time: u64,
 }
 
@@ -63,19 +63,19 @@ pub struct ShardMachine {
     queues: BTreeMap<QueueId, Queue>,
     entries: Entries,
     gone: Gone,
-    /// Queues that are to go with their last consumer, and have had one.
+    /// Auto-delete queues that have had a consumer.
     passing: BTreeSet<QueueId>,
-    /// Of the request that is being applied: queues that it had messages for, and that are gone.
+    /// Deleted queues for which the request being applied had messages.
     missed: BTreeSet<QueueId>,
-    /// Queues that are gone, whose messages are let go of a part at a time. Not saved: who begins from a saved state holds
-    /// none of them.
+    /// Deleted queues whose messages are released incrementally. Not saved: a replica that starts from a snapshot
+    /// references none of these messages.
     clearing: VecDeque<(QueueId, Queue)>,
-    /// Where pages of long queues go.
+    /// The store for the pages of long queues.
     pages: Option<Arc<dyn PageStore>>,
     open_pages: OpenPages,
     is_outgrown: bool,
-    /// The latest time of an entry since the last rewind. It is 0 until the state has something of level 9, as earlier formats do
-    /// not save it.
+    /// The latest entry timestamp since the last rewind. It is 0 until the state uses a level 9 feature, as earlier
+    /// formats do not save it.
     clock: u64,
     results: Results,
     outbound: Outbound,
@@ -84,20 +84,20 @@ pub struct ShardMachine {
 }
 
 impl ShardMachine {
-    /// Nothing yet. Of long queues, what nobody looks at goes to these pages.
+    /// Creates an empty shard. Idle parts of long queues are paged out to `pages`.
     #[must_use]
     pub fn new(pages: Option<Arc<dyn PageStore>>) -> Self {
         Self { outbound: Outbound::new(pages.clone()), pages, ..Self::default() }
     }
 
-    /// Where pages of long queues go.
+    /// Returns the store for the pages of long queues.
     #[must_use]
     pub fn pages(&self) -> Option<Arc<dyn PageStore>> {
         self.pages.clone()
     }
 
-    /// Applies an entry, and gives the answer that [`decode_outcomes`](crate::decode_outcomes) reads. What cannot be read
-    /// has no effect from there on, on every replica alike.
+    /// Applies an entry, and returns the reply that [`decode_outcomes`](crate::decode_outcomes) reads. Input is ignored
+    /// from the point where it cannot be decoded, in the same way on every replica.
     pub fn apply(&mut self, at: EntryMetadata, entry: Bytes, effects: &mut Effects) -> Bytes {
         if self.clock > 0 {
             self.advance_clock(at);
@@ -135,7 +135,7 @@ impl ShardMachine {
         if !self.clearing.is_empty() {
             self.clear(effects);
         }
-        // It may have been freed by one of its commands, and be needed by a later one.
+        // One of this entry's commands may have freed the entry, while a later one needs it again.
         effects.freed.retain(|entry| *entry != at.entry || !self.entries.needs(at.entry));
         if !left_out.is_empty() && self.entries.needs(at.entry) {
             self.entries.leave_out(at.entry, left_out);
@@ -143,7 +143,7 @@ impl ShardMachine {
         encode_outcomes(&outcomes)
     }
 
-    /// Whether there was a command that only a newer version knows. This state is not that of the shard any more.
+    /// Whether the log had a command that only a newer version knows. If so, this state has diverged from the shard's.
     #[must_use]
     pub fn is_outgrown(&self) -> bool {
         self.is_outgrown
@@ -163,25 +163,26 @@ impl ShardMachine {
         if results.is_empty() { Outcome::Missed { queues: missed } } else { Outcome::Answered { missed, results } }
     }
 
-    /// Whether a queue was deleted: then it never comes back.
+    /// Whether a queue was deleted. Deletion is permanent.
     #[must_use]
     pub fn is_gone(&self, queue: QueueId) -> bool {
         !self.queues.contains_key(&queue) && self.gone.has(queue)
     }
 
-    /// How many of the queues that are gone are remembered one by one: [`all_made`](crate::CommandWriter::all_made) makes them fewer.
+    /// Returns how many deleted queues are remembered individually. [`all_made`](crate::CommandWriter::all_made)
+    /// reduces that number.
     #[must_use]
     pub fn remembers_gone(&self) -> usize {
         self.gone.singly()
     }
 
-    /// Whether a queue is to go with its last consumer, and has had one.
+    /// Whether `queue` is an auto-delete queue that has had a consumer.
     #[must_use]
     pub fn is_passing(&self, queue: QueueId) -> bool {
         self.passing.contains(&queue)
     }
 
-    /// Queues that are to go with their last consumer, and have had one.
+    /// Returns the auto-delete queues that have had a consumer.
     pub fn all_passing(&self) -> impl Iterator<Item = QueueId> {
         self.passing.iter().copied()
     }
@@ -197,14 +198,14 @@ impl ShardMachine {
         self.queues.iter().map(|(id, queue)| (*id, queue))
     }
 
-    /// Whether messages lie in an entry that was applied.
+    /// Whether an applied entry still holds live messages.
     #[must_use]
     pub fn needs(&self, entry: u64) -> bool {
         self.entries.needs(entry)
     }
 
-    /// About how many bytes its entries take in the log once nothing is left of them but the messages that are live. A body that
-    /// several queues share counts for each.
+    /// Estimates the size of the log in bytes after compaction to only the live messages. A body that several queues
+    /// share counts once for each.
     #[must_use]
     pub fn needed_bytes(&self) -> u64 {
         let messages = self.queues.values().map(|queue| queue.bytes() + queue.len() * MESSAGE_BYTES);
@@ -214,27 +215,28 @@ impl ShardMachine {
         messages.chain(outbound).chain(prepared).sum::<u64>() + self.entries.needed() * ENTRY_BYTES
     }
 
-    /// Opens an entry that was applied: its bytes are those that were, or what [`ShardMachine::compact`] gave. In one that is
-    /// needed no more there is nothing.
+    /// Opens an applied entry. `bytes` is the original entry or the output of [`ShardMachine::compact`]. The result is
+    /// empty if the entry is no longer needed.
     #[must_use]
     pub fn open(&self, entry: u64, bytes: Bytes) -> OpenedEntry {
         self.left_out(entry).map(|left_out| OpenedEntry::new(bytes, left_out)).unwrap_or_default()
     }
 
-    /// The requests of an entry that were not taken, by their places in it: what [`OpenedEntry::new`] is to know. `None` where
-    /// the entry is needed no more: they are forgotten then.
+    /// Returns the positions of the entry's requests that were not applied, for [`OpenedEntry::new`]. Returns `None` if
+    /// the entry is no longer needed, as they are forgotten then.
     #[must_use]
     pub fn left_out(&self, entry: u64) -> Option<&[u32]> {
         self.needs(entry).then(|| self.entries.left_out(entry))
     }
 
-    /// An entry that was applied, with only those of its messages that are live: it can be kept in its place.
+    /// Returns a copy of an applied entry with only its live messages. The copy can replace the original.
     ///
     /// # Errors
     ///
-    /// [`Malformed`] where it is no entry.
+    /// [`Malformed`] if `bytes` is not an entry.
     pub fn compact(&self, entry: u64, bytes: Bytes) -> Result<Bytes, Malformed> {
-        // Outbound messages are not indexed by where they lie, so their neighbours from the same queue stay with them.
+        // Outbound messages are not indexed by location, so the entry's other messages from the same queue are kept
+        // too.
         let is_pinned = self.outbound.pins(entry);
         let wanted = |queue, ordinal| {
             (is_pinned && self.outbound.origins.contains_key(&queue))
@@ -243,8 +245,9 @@ impl ShardMachine {
         opened::compact(bytes, self.entries.left_out(entry), wanted, |id| self.transactions.prepared.contains_key(&id))
     }
 
-    /// Returns the time by which this shard's deadlines go, where the clock shows `wall`: it is never before an entry that was applied
-    /// since the shard first had rules, or was last [rewound](crate::CommandWriter::rewind). Both are milliseconds since 1970.
+    /// Returns the time used for this shard's deadlines, given the wall clock `wall`. It is never before the timestamp
+    /// of an entry applied since the shard first had rules, or was last [rewound](crate::CommandWriter::rewind). Both
+    /// are milliseconds since 1970.
     #[must_use]
     pub fn now(&self, wall: u64) -> u64 {
         self.clock.max(wall)
@@ -307,7 +310,7 @@ impl ShardMachine {
         }
     }
 
-    /// A queue, which is made where it is not there yet; none where it is gone.
+    /// Returns a queue, creating it if necessary, or `None` if it was deleted.
     fn made(&mut self, queue: QueueId) -> Option<&mut Queue> {
         match self.queues.entry(queue) {
             Entry::Occupied(there) => Some(there.into_mut()),
@@ -325,7 +328,7 @@ impl ShardMachine {
         let mut except = except.ranges().to_vec();
         except.sort_unstable();
         let mut except = except.into_iter().peekable();
-        // Behind what the ranges that have begun spare.
+        // The exclusive end of the `except` ranges that have started so far.
         let mut spared = 0;
         let mut at = 0;
         while let Some(message) = stored.next(at).filter(|message| *message <= upto) {
@@ -359,13 +362,13 @@ impl ShardMachine {
         self.outbound.queue_deleted(queue);
         let Some(mut removed) = self.queues.remove(&queue) else { return };
         removed.drop_rules();
-        // It may wait long for its turn, and its pages are counted no more.
+        // The queue may wait a long time to be cleared, and its open pages are no longer counted.
         removed.close_pages();
         self.clearing.push_back((queue, removed));
         effects.happened.push(Effect::Deleted { queue });
     }
 
-    /// A queue that was deleted, and whose messages are not all let go of yet: each entry that is applied goes on with it.
+    /// Returns a deleted queue whose messages are not all released yet. Each applied entry releases more of them.
     #[must_use]
     pub fn clearing(&self) -> Option<QueueId> {
         self.clearing.front().map(|(queue, _)| *queue)
@@ -385,13 +388,14 @@ impl ShardMachine {
             if queue.is_empty() {
                 clearing.pop_front();
             } else if queue.len() == before {
-                // The rest is in a page that is lost, or behind it. The process ends for that, and waits for this.
+                // The remaining messages are in or after a lost page. The process exits after losing a page, and waits
+                // for this call to return.
                 return;
             }
         }
     }
 
-    /// The whole state as it is now; the messages that are live stay in their entries.
+    /// Returns a snapshot of the whole state. Live messages stay in their entries.
     #[must_use]
     pub fn save(&self) -> SavedShard {
         let left_out = self.entries.all_left_out().map(|(entry, requests)| (entry, requests.into()));
@@ -410,11 +414,12 @@ impl ShardMachine {
         }
     }
 
-    /// The state that was written by [`SavedShard::write`], of this or an earlier version; its pages go there.
+    /// Restores the state that [`SavedShard::write`] wrote in this or an earlier version. Its pages are stored in
+    /// `pages`.
     ///
     /// # Errors
     ///
-    /// [`Malformed`] where it is no such state.
+    /// [`Malformed`] if the input is not a saved state.
     pub fn restore(from: &mut impl Fields, pages: Option<Arc<dyn PageStore>>) -> Result<Self, Malformed> {
         let format = from.u8("format")?;
         if !(saved::FORMAT_OF_WHOLE_RUNS..=saved::FORMAT_WITH_RULES).contains(&format) {
@@ -445,7 +450,7 @@ impl ShardMachine {
             machine.restore_rules(from)?;
         }
         for (entry, requests) in left_out {
-            // An earlier version wrote those of a queue that was being cleared, which are not needed here.
+            // An earlier version also wrote these for a queue that was being cleared. They are not needed here.
             if machine.entries.needs(entry) {
                 machine.entries.leave_out(entry, requests);
             }

@@ -1,5 +1,4 @@
-//! What a queue stores, the same on every replica: which messages there are and where in the log they lie, never the
-//! messages themselves.
+//! A queue's replicated state: which messages it has and their locations in the log, never the messages themselves.
 
 use std::sync::Arc;
 
@@ -21,7 +20,8 @@ use crate::{
 pub struct Queue {
     runs: Runs,
     returns: Returns,
-    /// The last message that has left alone. Not saved: where it counts, the gap that it has left tells it.
+    /// The highest message that was removed individually. Not saved: when it matters, it is recovered from the gap that
+    /// it left.
     passed: u64,
     rules: Option<Box<Rules>>,
 }
@@ -31,7 +31,8 @@ impl Queue {
         Self { runs: Runs::new(pages.clone()), returns: Returns::new(pages), passed: 0, rules: None }
     }
 
-    /// Whether it was ever configured, or has had a message with a time to live, a delay or a lock. Only then time matters to it.
+    /// Whether the queue was ever configured, or has had a message with a time to live, a delay or a lock. Only such a
+    /// queue depends on time.
     #[must_use]
     pub fn has_rules(&self) -> bool {
         self.rules.is_some()
@@ -67,57 +68,59 @@ impl Queue {
         stored
     }
 
-    /// Messages, handed out ones too.
+    /// Returns the number of messages, including unsettled ones.
     #[must_use]
     pub fn len(&self) -> u64 {
         self.runs.len()
     }
 
-    /// There are none.
+    /// Whether the queue has no messages.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.runs.len() == 0
     }
 
-    /// Bytes of all messages; where some of an entry have gone, the rest by their average.
+    /// Returns the total bytes of all messages. If some of an entry's messages were removed, the rest are estimated
+    /// from the average size.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.runs.bytes()
     }
 
-    /// Number of the last message that there ever was, or the last that was skipped; 0 where there was none.
+    /// Returns the last message number that was ever assigned or skipped, or 0 if there is none.
     #[must_use]
     pub fn last(&self) -> u64 {
         self.runs.last()
     }
 
-    /// Whether a message is there.
+    /// Whether the message is in the queue.
     #[must_use]
     pub fn contains(&self, number: u64) -> bool {
         self.runs.place(number).is_some()
     }
 
-    /// Where a message lies, if it is there.
+    /// Returns the location of a message, if it is in the queue.
     #[must_use]
     pub fn place(&self, number: u64) -> Option<Location> {
         self.runs.place(number)
     }
 
-    /// How often a message was handed out and came back.
+    /// Returns how often a message was delivered and requeued.
     #[must_use]
     pub fn returns(&self, number: u64) -> u32 {
         self.returns.get(number)
     }
 
-    /// A message as it is handed out now. None where a page is lost that may have said that it came back: it would not be
-    /// marked. The process ends for that, and the next leader hands it out.
+    /// Returns the delivery record for dispatching a message now. Returns `None` if a lost page may have recorded a
+    /// requeue, as the message would not be marked redelivered. The process exits after losing a page, and the next
+    /// leader delivers the message.
     pub(crate) fn holding(&self, message: u64) -> Option<Unsettled> {
         let returns = self.returns(message);
         (returns > 0 || !self.returns.is_broken()).then_some(Unsettled { message, returns })
     }
 
-    /// The last message that has left the queue other than with all before it, as far as is known: those before it that are
-    /// still there were handed out as well. 0 where none is known.
+    /// Returns the highest message known to have been removed individually rather than with all earlier ones, or 0 if
+    /// none is known. Earlier messages that are still in the queue were delivered too.
     #[must_use]
     pub fn passed(&self) -> u64 {
         self.passed
@@ -129,52 +132,53 @@ impl Queue {
         self.runs.next(number)
     }
 
-    /// The entries in which this message and those after it lie, in order, with their bytes that are live.
+    /// Returns the entries that hold the messages from `number` on, in order, each with its live bytes.
     pub fn entries_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> {
         self.runs.entries_from(number)
     }
 
-    /// The first message that there is; of an empty queue, the next one that there will be.
+    /// Returns the number of the first message, or the next number if the queue is empty.
     #[must_use]
     pub fn first(&self) -> u64 {
         self.runs.first()
     }
 
-    /// The first of the messages that came last and together; of an empty queue, the next one that there will be.
+    /// Returns the first message of the last batch that arrived, or the next number if the queue is empty.
     #[must_use]
     pub fn last_run(&self) -> u64 {
         self.runs.last_run()
     }
 
-    /// When the last message came, in milliseconds since 1970; none where the queue is empty.
+    /// Returns when the last message arrived, in milliseconds since 1970, or `None` if the queue is empty.
     #[must_use]
     pub fn last_time(&self) -> Option<u64> {
         self.runs.last_time()
     }
 
-    /// The first message that came at this time (milliseconds since 1970) or after it; where there is none, the next one
-    /// that there will be. Messages that came together have one time.
+    /// Returns the first message that arrived at or after `time` (milliseconds since 1970), or the next number if there
+    /// is none. Messages that arrived together share a timestamp.
     #[must_use]
     pub fn at_time(&self, time: u64) -> u64 {
         self.runs.at_time(time)
     }
 
-    /// Messages from this number on, and where they lie: at most so many, and of about so many bytes, but one at least
-    /// where there is one.
+    /// Returns messages from `number` on with their locations, limited to `messages` and roughly to `bytes`. Returns at
+    /// least one if there is any.
     #[must_use]
     pub fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Location)> {
         self.runs.places_from(number, messages, bytes)
     }
 
-    /// The last of the messages that are to go now where those that came before a time go (both are milliseconds since
-    /// 1970), and the oldest ones over so many bytes, but never for their bytes those that came last. Messages that came
-    /// together go together. They are those of about so many entries at most; it gives of how many, too.
+    /// Returns the last message that retention should remove, and how many entries that covers (at most about `most`).
+    /// Retention removes messages that arrived before `before`, and the oldest ones in excess of `bytes`, but never the
+    /// newest batch for its size. Messages that arrived together are removed together. `now` and `before` are
+    /// milliseconds since 1970.
     #[must_use]
     pub fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>, most: usize) -> Option<(u64, usize)> {
         self.runs.surplus(now, before, bytes, most)
     }
 
-    /// How many messages go with such a surplus. Goes through them.
+    /// Returns how many messages a surplus that ends at `upto` contains. Iterates over them.
     #[must_use]
     pub fn len_upto(&self, upto: u64) -> u64 {
         self.runs.len_upto(upto)
@@ -245,7 +249,7 @@ impl Queue {
         self.runs.entries()
     }
 
-    /// Whether a message of the queue lies there.
+    /// Whether the queue has a message at `place`.
     pub(crate) fn has(&self, place: Location) -> bool {
         self.runs.has(place)
     }
@@ -258,7 +262,7 @@ impl Queue {
         self.runs.push(place, time, bytes)
     }
 
-    /// Removes a message, and gives the entry in which it lay.
+    /// Removes a message, and returns the entry that held it.
     pub(crate) fn remove(&mut self, number: u64) -> Option<u64> {
         let entry = self.runs.remove(number)?;
         self.passed = self.passed.max(number);
@@ -270,7 +274,7 @@ impl Queue {
         Some(entry)
     }
 
-    /// Removes all messages up to a number, and tells of each entry how many of its messages went.
+    /// Removes all messages up to `upto`, and calls `went` with each entry and the number of messages removed from it.
     pub(crate) fn trim(&mut self, upto: u64, went: impl FnMut(u64, u32)) {
         if let Some(rules) = &mut self.rules {
             let all = std::iter::successors(self.runs.next(0), |number| self.runs.next(number + 1));
@@ -284,7 +288,7 @@ impl Queue {
         if !self.contains(number) {
             return false;
         }
-        // Returned twice by who held it once, it came back once.
+        // A delivery that is requeued twice counts once.
         if self.returns(number) == before {
             self.returns.set(number, before.saturating_add(1));
             if let Some(rules) = &mut self.rules {
@@ -299,12 +303,12 @@ impl Queue {
         self.returns.set(number, returns);
     }
 
-    /// Pages whose rows are in memory as they are.
+    /// Returns how many pages are unpacked in memory.
     pub(crate) fn unpacked_pages(&self) -> usize {
         self.runs.unpacked_pages() + self.returns.unpacked_pages() + self.rules().map_or(0, Rules::unpacked_pages)
     }
 
-    /// Packs all pages, which changes nothing of what the queue has.
+    /// Packs all pages. The queue's contents do not change.
     pub(crate) fn close_pages(&mut self) {
         self.runs.close_pages();
         self.returns.close_pages();
@@ -326,7 +330,7 @@ impl Queue {
         let runs = Runs::restore(from, format, pages.clone())?;
         let returns = Returns::restore(from, pages)?;
         let mut queue = Self { passed: runs.last_gap(), runs, returns, rules: None };
-        // Its shard counts only those that are opened from now on.
+        // The shard only counts pages that are opened from now on.
         queue.close_pages();
         Ok(queue)
     }

@@ -64,7 +64,7 @@ pub fn only_published(
     while let Ok(request) = decode_request(&mut from) {
         let (mut kept, mut is_marked) = (CommandWriter::default(), false);
         for command in Commands(Reader::new(request.commands.clone())) {
-            // The mark is of level 9 itself, so only requests of that level get it.
+            // The marker itself needs level 9, so only requests of that level get it.
             if matches!(command, Command::Put(_) | Command::Operation { .. }) && !mem::replace(&mut is_marked, true) {
                 kept.operation(&Operation::Replayed, &[]);
             }
@@ -78,9 +78,9 @@ pub fn only_published(
                 }
                 Command::Create { queue } => kept.create(queue),
                 Command::Skip { queue, upto } => kept.skip(queue, upto),
-                // Else an auto-delete queue would go with what came for its new consumer.
+                // Otherwise an auto-delete queue would be deleted with the messages that arrived for its new consumer.
                 Command::Renew { queue, term } => kept.renew(queue, term),
-                // Whoever applies it stops there.
+                // A replica that applies the entry stops at this command.
                 Command::Unknown => return entry,
                 Command::Accept { .. }
                 | Command::Requeue { .. }

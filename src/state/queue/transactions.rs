@@ -1,4 +1,4 @@
-//! What a shard knows of transactions: two-phase commit with a home shard, as docs/decisions/0064 has it.
+//! A shard's transaction state: two-phase commit with a home shard. See docs/decisions/0064.
 //!
 //! The types in here are stored by position.
 
@@ -14,7 +14,7 @@ use crate::{
     values::{restore_list, save_list},
 };
 
-/// Aborts of one run that are remembered singly. All numbers below them count as aborted.
+/// How many aborts of one run are remembered individually. All lower transaction numbers count as aborted.
 const ABORTS: usize = 1024;
 /// Runs of one node whose aborts are remembered. Only one of them can still write anything.
 const RUNS: usize = 16;
@@ -32,7 +32,7 @@ pub struct TransactionId {
     pub number: u64,
 }
 
-/// Where a shard is found: by its number, and by one of its queues once another shard has replaced it.
+/// Locates a shard: by its number, or by one of its queues once another shard has replaced it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardAddress {
     /// Its number when the transaction began.
@@ -41,7 +41,8 @@ pub struct ShardAddress {
     pub queue: QueueId,
 }
 
-/// The entry in which a shard has prepared or decided a transaction. By these a restore tells whether it has all of it.
+/// The entry in which a shard prepared or decided a transaction. A restore uses these to check that it has the whole
+/// transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
     /// The shard.
@@ -50,24 +51,24 @@ pub struct Step {
     pub entry: u64,
 }
 
-/// A home's word that a transaction is committed.
+/// The home shard's decision to commit a transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
     /// The transaction.
     pub id: TransactionId,
     pub(crate) home: Step,
-    /// The other shards, each of which is to finish it.
+    /// The other shards, each of which must finish the transaction.
     pub votes: Vec<Step>,
 }
 
 /// A delivery that a transaction settles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
-    /// Its queue, which is no log.
+    /// Its queue, which is not a log.
     pub queue: QueueId,
     /// The message as it was delivered.
     pub held: Unsettled,
-    /// What becomes of it.
+    /// How it is settled.
     #[serde(with = "StoredSettlement")]
     pub settlement: Settlement,
 }
@@ -97,12 +98,12 @@ pub enum Obstacle {
     Full(QueueId),
     /// This queue was deleted since the messages were routed.
     Gone(QueueId),
-    /// A message of this queue has left it, has come back since it was delivered, is locked by another transaction, or is
-    /// settled twice by this one.
+    /// A message has left this queue, was requeued since its delivery, is locked by another transaction, or is settled
+    /// twice by this one.
     NotHeld(QueueId),
 }
 
-/// What a shard answers to a command of a transaction.
+/// A shard's reply to a transaction command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransactionState {
     /// Its part waits for the decision.
@@ -114,9 +115,10 @@ pub enum TransactionState {
     Refused(Obstacle),
     /// The home has committed it.
     Committed(Decision),
-    /// It is not committed from now on. A home says so also of one that all have finished and that it has forgotten.
+    /// The transaction can no longer commit. The home shard also replies this for a transaction that all shards have
+    /// finished and that it has forgotten.
     Aborted,
-    /// Nothing of it is left to do in this shard.
+    /// This shard has nothing left to do for the transaction.
     Finished,
 }
 

@@ -1,4 +1,4 @@
-//! Who holds which message: found by the message, and by who holds it.
+//! Unsettled messages, indexed by message and by the consumer or get that holds them.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,31 +10,31 @@ use serde::{Deserialize, Serialize};
 pub struct ConsumerKey {
     /// The node that its client is connected to.
     pub node: u64,
-    /// Its number there. A get has one too, and holds what it took.
+    /// Its number on that node. A get has a number too, and holds the message that it fetched.
     pub consumer: u64,
 }
 
-/// A message as it was handed out. Where one leader hands it to one node twice, it came back in between.
+/// One delivery of a message. If a leader delivers a message to the same node twice, it was requeued in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Unsettled {
-    /// Its number.
+    /// The message's number.
     pub message: u64,
-    /// How often it had come back before.
+    /// How often the message had been requeued before this delivery.
     pub returns: u32,
 }
 
-/// Who holds a message.
+/// The consumer or get that holds a message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Holder {
     pub(crate) key: ConsumerKey,
     pub(crate) returns: u32,
 }
 
-/// What one consumer or get holds, but for what the leader is about to return.
+/// The messages that one consumer or get holds, except those that the leader is about to requeue.
 #[derive(Debug, Default)]
 struct Own {
     messages: BTreeSet<u64>,
-    /// Those of which it is doubted that they came to its node.
+    /// Messages that may not have reached the holder's node.
     doubted: BTreeSet<u64>,
 }
 
@@ -48,30 +48,30 @@ impl Own {
     }
 }
 
-/// Who holds which message of one queue.
+/// The unsettled messages of one queue, and their holders.
 #[derive(Debug, Default)]
 pub(crate) struct UnsettledMessages {
     holders: HashMap<u64, Holder>,
-    /// Nobody without a message is here.
+    /// Contains only holders with at least one message.
     own: HashMap<ConsumerKey, Own>,
 }
 
 impl UnsettledMessages {
-    /// Somebody holds a message that nobody held.
+    /// Records that `key` holds a message that had no holder.
     pub(crate) fn put(&mut self, Unsettled { message, returns }: Unsettled, key: ConsumerKey) {
         self.holders.insert(message, Holder { key, returns });
         self.own.entry(key).or_default().messages.insert(message);
     }
 
-    /// Nobody holds a message any more; gives who did.
+    /// Removes a message, and returns its holder.
     pub(crate) fn remove(&mut self, message: u64) -> Option<Holder> {
         let holder = self.holders.remove(&message)?;
         self.take_off(holder.key, message);
         Some(holder)
     }
 
-    /// Who holds a message, as it was handed out, has lost it: it stays held, and is not among what that one holds. Returns false
-    /// where that was so already, or where it is held otherwise.
+    /// Records that the holder has lost this delivery. The message stays unsettled, but no longer counts for that
+    /// holder. Returns false if it was lost already, or if `holding` is not its current delivery.
     pub(crate) fn lose(&mut self, holding: Unsettled) -> bool {
         let holder = self.holders.get(&holding.message).filter(|holder| holder.returns == holding.returns);
         holder.map(|holder| holder.key).is_some_and(|key| self.take_off(key, holding.message))
@@ -86,13 +86,13 @@ impl UnsettledMessages {
         was_there
     }
 
-    /// Whether there is room to let go of.
+    /// Whether shrinking would free memory.
     pub(crate) fn has_spare_room(&self) -> bool {
         is_mostly_empty(self.holders.len(), self.holders.capacity())
             || is_mostly_empty(self.own.len(), self.own.capacity())
     }
 
-    /// Lets go of the room of tables that are mostly empty.
+    /// Shrinks the tables that are mostly empty.
     pub(crate) fn shrink(&mut self) {
         if is_mostly_empty(self.holders.len(), self.holders.capacity()) {
             self.holders.shrink_to_fit();
@@ -102,14 +102,15 @@ impl UnsettledMessages {
         }
     }
 
-    /// It is doubted that what consumers of a node hold came there. They may hold millions of messages: none is looked at.
+    /// Marks all deliveries to consumers on `node` as in doubt: they may not have arrived. There may be millions, so
+    /// this does not inspect them individually.
     pub(crate) fn doubt(&mut self, node: u64) {
         for (_, own) in self.own.iter_mut().filter(|(key, _)| key.node == node) {
             own.doubted.append(&mut own.messages);
         }
     }
 
-    /// One does hold a message, as it was handed out to it.
+    /// Confirms that `key` holds this delivery, which is then no longer in doubt.
     pub(crate) fn confirm(&mut self, holding: Unsettled, key: ConsumerKey) {
         if self.holding(holding.message) == Some(holding)
             && let Some(own) = self.own.get_mut(&key)
@@ -119,7 +120,7 @@ impl UnsettledMessages {
         }
     }
 
-    /// What is doubted still of what consumers of a node hold.
+    /// Returns the deliveries to consumers on `node` that are still in doubt.
     pub(crate) fn doubted(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         let of_node = self.own.iter().filter(move |(key, _)| key.node == node);
         of_node.flat_map(|(key, own)| own.doubted.iter().filter_map(|message| Some((self.holding(*message)?, *key))))
@@ -133,28 +134,28 @@ impl UnsettledMessages {
         self.holders.get(&message)
     }
 
-    /// How many messages there are that somebody holds.
+    /// Returns the number of unsettled messages.
     pub(crate) fn len(&self) -> usize {
         self.holders.len()
     }
 
-    /// How many messages one holds.
+    /// Returns how many messages `key` holds.
     pub(crate) fn count(&self, key: ConsumerKey) -> u32 {
         self.own.get(&key).map_or(0, |own| u32::try_from(own.len()).unwrap_or(u32::MAX))
     }
 
-    /// The first message that one holds.
+    /// Returns the first message that `key` holds.
     pub(crate) fn first(&self, key: ConsumerKey) -> Option<Unsettled> {
         self.holding(self.own.get(&key)?.iter().next()?)
     }
 
-    /// What consumers of a node hold.
+    /// Returns the deliveries that consumers on `node` hold.
     pub(crate) fn on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         let of_node = self.own.iter().filter(move |(key, _)| key.node == node);
         of_node.flat_map(|(key, own)| own.iter().filter_map(|message| Some((self.holding(message)?, *key))))
     }
 
-    /// All messages that somebody holds, in no order.
+    /// Returns all unsettled messages, in no particular order.
     pub(crate) fn messages(&self) -> impl Iterator<Item = u64> {
         self.holders.keys().copied()
     }

@@ -1,4 +1,4 @@
-//! Values in Postcard, lists of them, and tables of packed rows: what the formats of level 9 are made of.
+//! The building blocks of the level 9 formats: Postcard values, lists of them, and tables of packed rows.
 
 use bytes::BytesMut;
 use ferrymq_pages::{Row, Table, Unpacker};
@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::saved::Pieces;
 
-/// Rows that are packed together, and more bytes than these ever take.
+/// The rows per frame, and an upper bound on a frame's size in bytes.
 const FRAME_ROWS: usize = 256;
 const MAX_FRAME_BYTES: u32 = 64 << 10;
 

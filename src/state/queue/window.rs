@@ -1,32 +1,32 @@
-//! What may be under way to a consumer.
+//! Limits and counts the deliveries in flight to a consumer.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-/// What may be under way to a consumer, and not passed on to its client, at a time. One message more may be, where the
-/// bytes are reached.
+/// The limit on deliveries that are in flight to a consumer and not yet written to its client. The last message may
+/// exceed the byte limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Window {
-    /// The most deliveries.
+    /// The maximum number of deliveries.
     pub deliveries: u32,
-    /// Bytes of messages at which no other follows.
+    /// No further message is sent once this many bytes are in flight.
     pub bytes: u64,
 }
 
-/// What is under way to a consumer. Its leader and its node each count it, and count the same: a delivery is put here when
-/// it is sent and when it comes, with the bytes that it has, and both take the first ones off in the order in which they
-/// were sent.
+/// The deliveries in flight to a consumer. The leader and the consumer's node keep the same count: the leader adds a
+/// delivery and its size on sending, the node on receiving, and both remove deliveries in the order in which they were
+/// sent.
 #[derive(Debug, Default)]
 pub struct InFlight {
-    /// Bytes of each delivery, the first first.
+    /// The size of each delivery in bytes, oldest first.
     deliveries: VecDeque<u64>,
     bytes: u64,
 }
 
 impl InFlight {
-    /// As much as another one has: what a leader goes on from that did not send it. All bytes count as those of the first
-    /// delivery, so that none of them are left behind it.
+    /// Rebuilds the count from the totals in `all`, for a leader that did not send these deliveries. All bytes are
+    /// attributed to the first delivery, so none remain after it.
     #[must_use]
     pub fn of(all: Window) -> Self {
         let mut under_way = Self::default();
@@ -34,13 +34,13 @@ impl InFlight {
         under_way
     }
 
-    /// A delivery of so many bytes follows.
+    /// Adds a delivery of size `bytes`.
     pub fn put(&mut self, bytes: u64) {
         self.deliveries.push_back(bytes);
         self.bytes += bytes;
     }
 
-    /// The first so many were passed on to the client; gives their bytes.
+    /// Removes the oldest `deliveries`, which were written to the client. Returns their total bytes.
     pub fn passed_on(&mut self, deliveries: u32) -> u64 {
         let known = self.deliveries.len().min(deliveries as usize);
         let bytes = self.deliveries.drain(..known).sum();
@@ -48,7 +48,7 @@ impl InFlight {
         bytes
     }
 
-    /// All of it.
+    /// Returns the totals.
     #[must_use]
     pub fn all(&self) -> Window {
         Window { deliveries: u32::try_from(self.deliveries.len()).unwrap_or(u32::MAX), bytes: self.bytes }

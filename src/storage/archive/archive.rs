@@ -1,4 +1,4 @@
-//! The objects of one cluster, by what they are.
+//! Typed access to the archived objects of one cluster.
 
 mod cluster;
 mod gaps;
@@ -41,19 +41,19 @@ pub struct Archive {
     key: Option<Key>,
 }
 
-/// Something cannot be put into an archive, or read from it.
+/// An error in writing to or reading from an archive.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// The destination did not do what was asked.
+    /// A request to the destination failed.
     #[error(transparent)]
     Destination(#[from] DestinationError),
-    /// An object is not as it should be.
+    /// An object is invalid.
     #[error(transparent)]
     Object(#[from] ObjectError),
 }
 
 impl ArchiveError {
-    /// What was in the archive is not there any more as it was written.
+    /// Returns whether the error means that archived data is missing or corrupt.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         match self {
@@ -73,8 +73,9 @@ impl ArchiveError {
 }
 
 impl Archive {
-    /// The archive of a cluster, by the folder that it has at a destination: its name and id. With a key, what is written is
-    /// encrypted, and nothing is read that is not: whoever can write there, and has not the key, could have made it.
+    /// Creates a handle for the archive in the folder `cluster`, which is named after the cluster's name and id. With a
+    /// key, it encrypts all writes and rejects unencrypted objects, which anyone with write access could forge without
+    /// the key.
     #[must_use]
     pub fn new(destination: Destination, cluster: &str, key: Option<Key>) -> Self {
         Self { destination, cluster: cluster.to_owned(), key }
@@ -98,14 +99,14 @@ impl Archive {
         &self.cluster
     }
 
-    /// Where it is.
+    /// Returns its destination.
     #[must_use]
     pub fn destination(&self) -> &Destination {
         &self.destination
     }
 
-    /// Writes entries, unless there is a part already that begins with the first of them. That one has the same entries, as
-    /// committed ones never change, but may have more of them, or fewer.
+    /// Writes a log part, unless one with the same first index exists. The existing part has the same entries, because
+    /// committed ones never change, but it may be longer or shorter.
     ///
     /// # Errors
     ///
@@ -114,21 +115,21 @@ impl Archive {
         self.put(self.name_of_log(part.group, part.first), move |out| part.pack(out)).await
     }
 
-    /// The first indexes of the parts of a shard's log that begin with this index or behind it, in order.
+    /// Returns the first indexes of a shard's log parts that start at or after `index`, in order.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]; an object there whose name is not one of a part is [`Problem::Foreign`], as it may be one that was
-    /// renamed; but for what no list of a [`Destination`] has.
+    /// [`ArchiveError`]. An object that is not named like a part is [`Problem::Foreign`], because it may be a renamed
+    /// part. Names that a [`Destination`] never lists are exempt.
     pub async fn log_from(&self, group: u32, index: u64) -> Result<Vec<u64>, ArchiveError> {
         Ok(self.log_and_bytes_from(group, index).await?.0)
     }
 
-    /// As [`Archive::log_from`], and how many bytes these parts take as they lie there, compressed.
+    /// Like [`Archive::log_from`], and also returns the stored, compressed size of these parts.
     ///
     /// # Errors
     ///
-    /// As of [`Archive::log_from`].
+    /// As [`Archive::log_from`].
     pub async fn log_and_bytes_from(&self, group: u32, index: u64) -> Result<(Vec<u64>, u64), ArchiveError> {
         let (mut firsts, mut all) = (Vec::new(), 0_u64);
         let take = |first: u64, bytes: u64| {
@@ -140,12 +141,12 @@ impl Archive {
         Ok((firsts, all))
     }
 
-    /// The first indexes of the oldest parts of a shard's log that begin within these, in order. No more than `most` are given,
-    /// or kept in memory; all are listed, as a list has no order.
+    /// Returns the first indexes of a shard's oldest log parts that start in `within`, in order. Returns and buffers no
+    /// more than `most`, but lists all parts, because listings are unordered.
     ///
     /// # Errors
     ///
-    /// As of [`Archive::log_from`].
+    /// As [`Archive::log_from`].
     pub async fn oldest_log(&self, group: u32, within: Range<u64>, most: usize) -> Result<Vec<u64>, ArchiveError> {
         let mut oldest = BinaryHeap::new();
         let keep = |first: u64, _: u64| {
@@ -160,12 +161,12 @@ impl Archive {
         Ok(oldest.into_sorted_vec())
     }
 
-    /// Returns `take` the first index and the bytes of each part that begins with this index or behind it, in no order.
+    /// Calls `take` with the first index and size of each part that starts at or after `index`, in no particular order.
     async fn list_log(&self, group: u32, index: u64, mut take: impl FnMut(u64, u64)) -> Result<(), ArchiveError> {
         let folder = self.folder_of_log(group);
         let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));
         let mut objects = pin!(self.destination.objects_in(&folder, after.as_deref())?);
-        // Each name goes as soon as it is read: a shard in which something happens every second has millions in a month.
+        // Drop each name once it is parsed: a shard that is active every second has millions after a month.
         while let Some(object) = objects.next().await {
             let object = object?;
             let (name, bytes) = (String::from(object.location), object.size);
@@ -175,7 +176,7 @@ impl Archive {
         Ok(())
     }
 
-    /// The part of a shard's log that begins with this index.
+    /// Reads the part of a shard's log that starts at index `first`.
     ///
     /// # Errors
     ///
@@ -192,7 +193,7 @@ impl Archive {
         Ok(part)
     }
 
-    /// Removes the part of a shard's log that begins with this index; success where there is none.
+    /// Removes the part of a shard's log that starts at index `first`. Succeeds if there is none.
     ///
     /// # Errors
     ///
@@ -201,7 +202,7 @@ impl Archive {
         Ok(self.destination.delete(&self.name_of_log(group, first)).await?)
     }
 
-    /// Says that a shard has another history than its archive, which ends before this index.
+    /// Records that a shard's history has diverged from its archive, which ends before index `next`.
     ///
     /// # Errors
     ///
@@ -210,7 +211,7 @@ impl Archive {
         self.put(self.name_of_astray(group, next), |out| out.extend_from_slice(b"astray")).await
     }
 
-    /// Whether somebody has said that a shard has another history than its archive, which ends before this index.
+    /// Returns whether a shard is marked as diverged from its archive, which ends before index `next`.
     ///
     /// # Errors
     ///
@@ -219,7 +220,7 @@ impl Archive {
         self.has(&self.name_of_astray(group, next)).await
     }
 
-    /// The highest index of those before which somebody has said that the archive of a shard ends, and has another history.
+    /// Returns the highest `next` index at which a shard was marked as diverged from its archive.
     ///
     /// # Errors
     ///
@@ -229,11 +230,11 @@ impl Archive {
         Ok(names.iter().filter_map(|name| name.parse::<u64>().ok()).max())
     }
 
-    /// The shards of which there is something, in order; the catalogue is 0.
+    /// Returns the shards that have data in the archive, in order; the catalogue is 0.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]; a folder there whose name is not one of a shard is [`Problem::Foreign`].
+    /// [`ArchiveError`]. A folder that is not named like a shard is [`Problem::Foreign`].
     pub async fn groups(&self) -> Result<Vec<u32>, ArchiveError> {
         let folder = format!("{}/shards", self.cluster);
         let folders = self.destination.folders(&folder).await?;
@@ -261,7 +262,7 @@ impl Archive {
         self.put(self.name_of_base_part(group, id, number), move |out| base::pack_entries(&entries, out)).await
     }
 
-    /// Writes a part of a base: of its state.
+    /// Writes a part of a base's state.
     ///
     /// # Errors
     ///
@@ -270,7 +271,7 @@ impl Archive {
         self.put(self.name_of_base_part(group, id, number), move |out| out.extend_from_slice(&part)).await
     }
 
-    /// A part of a base that has entries.
+    /// Reads a base part that holds entries.
     ///
     /// # Errors
     ///
@@ -281,7 +282,7 @@ impl Archive {
         Ok(base::unpack_entries(content).map_err(|error| ObjectError { name, problem: error.into() })?)
     }
 
-    /// A part of a base that has some of its state.
+    /// Reads a part of a base's state.
     ///
     /// # Errors
     ///
@@ -290,7 +291,7 @@ impl Archive {
         self.get(&self.name_of_base_part(base.group, &base.id, number)).await
     }
 
-    /// Whether all parts of a base are there. None is read.
+    /// Returns whether all parts of a base exist, without reading them.
     ///
     /// # Errors
     ///
@@ -302,7 +303,7 @@ impl Archive {
         Ok((0..parts).all(|number| there.contains(&self.name_of_base_part(base.group, &base.id, number))))
     }
 
-    /// Writes what a base is, when all of its parts are there.
+    /// Writes a base's manifest. Call this once all its parts are written.
     ///
     /// # Errors
     ///
@@ -311,7 +312,7 @@ impl Archive {
         self.put_json(self.name_of_base(base.group, &base.id), base).await
     }
 
-    /// The names of the bases of a shard, in the order of their indexes. What has a name that no base has is left out.
+    /// Returns the ids of a shard's bases, in index order. Skips names that are not valid ids.
     ///
     /// # Errors
     ///
@@ -322,7 +323,7 @@ impl Archive {
         Ok(ids)
     }
 
-    /// A base.
+    /// Reads a base's manifest.
     ///
     /// # Errors
     ///
@@ -337,9 +338,9 @@ impl Archive {
         Ok(base)
     }
 
-    /// The names of bases of a shard that nobody finished, and of which no part was written since this time, in milliseconds
-    /// since 1970. Empty folders go on the way, so that each is looked into once: a removal that broke off leaves one, and so did
-    /// every removal by an earlier build.
+    /// Returns the ids of a shard's unfinished bases that have had no part written since the time `since`, in
+    /// milliseconds since 1970. Also deletes empty folders, so that each is examined only once. An interrupted removal
+    /// leaves one, as did every removal by an earlier build.
     ///
     /// # Errors
     ///
@@ -360,8 +361,8 @@ impl Archive {
         Ok(abandoned)
     }
 
-    /// What time it is at least by the destination's clock, in milliseconds since 1970: an object is written for that among
-    /// those of a shard, and removed. None where somebody else removed it first.
+    /// Returns a lower bound on the destination's clock, in milliseconds since 1970, by writing and removing an object
+    /// in the shard's folder. Returns `None` if someone else removed it first.
     ///
     /// # Errors
     ///
@@ -375,7 +376,8 @@ impl Archive {
         Ok(time)
     }
 
-    /// Says that a base is about to be removed, to whoever is making a backup of it. The note goes with the base, and after it.
+    /// Marks a base as about to be removed, to warn anyone making a backup from it. The marker is removed with the
+    /// base, as its last object.
     ///
     /// # Errors
     ///
@@ -384,7 +386,7 @@ impl Archive {
         self.put(self.name_of_going(group, id), |out| out.extend_from_slice(b"going")).await
     }
 
-    /// Whether somebody has said that a base is about to be removed.
+    /// Returns whether a base is marked as about to be removed.
     ///
     /// # Errors
     ///
@@ -393,7 +395,8 @@ impl Archive {
         self.has(&self.name_of_going(group, id)).await
     }
 
-    /// Removes what says that a base is one: it is none from then on, and its parts may go. Success where there is none.
+    /// Removes a base's manifest, which invalidates the base, so that its parts may be deleted. Succeeds if there is
+    /// none.
     ///
     /// # Errors
     ///
@@ -406,7 +409,7 @@ impl Archive {
         Ok(self.destination.delete(&name).await?)
     }
 
-    /// Removes a base: first what says that it is one, then its parts and their folder. What somebody else has put there stays.
+    /// Removes a base: first its manifest, then its parts and their folder. Leaves foreign objects there alone.
     ///
     /// # Errors
     ///
@@ -424,7 +427,7 @@ impl Archive {
         Ok(self.destination.delete_folder(&folder).await?)
     }
 
-    /// Writes what a backup is, when all that it names is there.
+    /// Writes a backup's manifest. Call this once everything it refers to is archived.
     ///
     /// # Errors
     ///
@@ -433,7 +436,7 @@ impl Archive {
         self.put_json(self.name_of_backup(&backup.name), backup).await
     }
 
-    /// The names of the backups, in order. What has a name that no backup can have is left out.
+    /// Returns the names of the backups, in order. Skips names that are not valid for a backup.
     ///
     /// # Errors
     ///
@@ -444,7 +447,7 @@ impl Archive {
         Ok(names)
     }
 
-    /// A backup.
+    /// Reads a backup's manifest.
     ///
     /// # Errors
     ///
@@ -453,7 +456,7 @@ impl Archive {
         self.get_json(&self.name_of_backup(name)).await
     }
 
-    /// Removes what says that there is a backup; what it names stays until nobody needs it.
+    /// Removes a backup's manifest. The data it refers to stays until nothing needs it.
     ///
     /// # Errors
     ///
@@ -462,7 +465,7 @@ impl Archive {
         Ok(self.destination.delete(&self.name_of_backup(name)).await?)
     }
 
-    /// Says that a backup is wanted no more, to whoever may still be making it.
+    /// Marks a backup as no longer wanted, for anyone who may still be making it.
     ///
     /// # Errors
     ///
@@ -471,7 +474,7 @@ impl Archive {
         self.put(self.name_of_removal(name, made_for), |out| out.extend_from_slice(b"removed")).await
     }
 
-    /// Whether it can be read that a backup is wanted no more.
+    /// Returns whether the backup has a readable removal marker.
     pub async fn is_removed(&self, backup: &Backup) -> bool {
         let Some(made_for) = &backup.made_for else { return false };
         self.get(&self.name_of_removal(&backup.name, made_for)).await.is_ok()
@@ -529,19 +532,19 @@ impl Archive {
         Ok(names)
     }
 
-    /// The name of the record that says whose archive it is.
+    /// Returns the object name of the cluster record.
     #[must_use]
     pub fn name_of_cluster(&self) -> String {
         format!("{}/cluster", self.cluster)
     }
 
-    /// The name of what says that there is a backup.
+    /// Returns the object name of a backup's manifest.
     #[must_use]
     pub fn name_of_backup(&self, name: &str) -> String {
         format!("{}/backups/{name}", self.cluster)
     }
 
-    /// The name of what says that there is a base.
+    /// Returns the object name of a base's manifest.
     #[must_use]
     pub fn name_of_base(&self, group: u32, id: &str) -> String {
         format!("{}/bases/{id}", self.folder_of(group))
@@ -565,7 +568,7 @@ impl Archive {
         format!("{}/removed/{name}.{made_for}", self.cluster)
     }
 
-    /// The name of the folder that has all of a shard.
+    /// Returns the folder that holds all objects of a shard.
     #[must_use]
     pub fn folder_of(&self, group: u32) -> String {
         format!("{}/shards/{group:010}", self.cluster)
@@ -575,8 +578,8 @@ impl Archive {
         format!("{}/log", self.folder_of(group))
     }
 
-    /// The name of the part of a shard's log that begins with this index. Names are as long for every number, so that their
-    /// order is that of the numbers.
+    /// Returns the object name of the log part that starts at index `first`. The index is zero-padded, so that names
+    /// sort numerically.
     #[must_use]
     pub fn name_of_log(&self, group: u32, first: u64) -> String {
         format!("{}/{first:020}", self.folder_of_log(group))

@@ -1,17 +1,18 @@
-//! What a backup is: for each shard a base and an index.
+//! The backup manifest: a base and an index for each shard.
 
 use serde::{Deserialize, Serialize};
 
-/// A backup that is complete: what it names is in the archive.
+/// The manifest of a complete backup. Everything it refers to is in the archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
     /// Its name.
     pub name: String,
-    /// What it was made for, by whoever asked: the uid of a resource. Another one of the same name is another backup.
+    /// The uid of the resource that the requester made it for. Another resource with the same name means another
+    /// backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<String>,
-    /// The id of the cluster that it is of.
+    /// The id of the backed-up cluster.
     pub cluster_id: String,
     /// The version of the brokers that made it.
     pub version: String,
@@ -26,8 +27,8 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// Whether a backup can have this name, which is part of the name of an object: up to 253 letters, digits, `-`, `_` and
-    /// `.`, of which the first is no dot.
+    /// Returns whether `name` is a valid backup name, which becomes part of an object name: up to 253 letters, digits,
+    /// `-`, `_` and `.`, not starting with a dot.
     #[must_use]
     pub fn is_name(name: &str) -> bool {
         let fits = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
@@ -43,12 +44,12 @@ pub struct ShardCut {
     pub group: u32,
     /// The base that a restore begins with.
     pub base: String,
-    /// The last entry that is in the backup as a whole.
+    /// The last entry that the backup includes in full.
     pub upto: u64,
-    /// Of the state after that entry: see [`StateDigest`](crate::StateDigest).
+    /// The digest of the state after entry `upto`: see [`StateDigest`](crate::StateDigest).
     pub digest: String,
-    /// Of the entries behind that, up to this one, the backup has what was published, and nothing that was settled. None where
-    /// there are none, and in backups of earlier versions, which do not look at it.
+    /// From the entries after `upto` up to this index, the backup includes publishes but no settlements. `None` if
+    /// there are no such entries, and in backups of earlier versions, which ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub published_upto: Option<u64>,
 }
@@ -61,7 +62,7 @@ impl ShardCut {
     }
 }
 
-/// Whose archive it is.
+/// Identifies the cluster that owns an archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRecord {

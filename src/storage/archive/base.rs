@@ -1,10 +1,10 @@
-//! The state of a shard at an index: what a restore begins with, before the log behind it.
+//! A base: the state of a shard at an index. A restore loads it, then replays the log after it.
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_wire::{Malformed, Reader, Write as _};
 use serde::{Deserialize, Serialize};
 
-/// What a base is, and of how many parts. It is written last: a base without it is none.
+/// The manifest of a base. It is written last, and a base is invalid without it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Base {
@@ -16,60 +16,63 @@ pub struct Base {
     pub term: u64,
     /// The index of that entry.
     pub index: u64,
-    /// Index and time of the last command that is in the state, where that was at hand: another history may have the same terms.
+    /// The index and time of the last command in the state, if available. Terms are not enough: another history may
+    /// have the same ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_command: Option<(u64, u64)>,
-    /// The last entry that was committed when all of it was read. What the state needs and was given free up to there is not
-    /// in the base: it serves for this index and later ones.
+    /// The commit index when the base had been read completely. The base lacks needed entries that were freed up to
+    /// then, so it can restore only to this index or later.
     pub complete_from: u64,
-    /// When that was, in milliseconds since 1970.
+    /// When the base had been read completely, in milliseconds since 1970.
     pub complete_at: u64,
-    /// The part of the log that has the entry behind the base begins with this one.
+    /// The first index of the log part that holds the entry after the base.
     pub log_from: u64,
-    /// What the archive has not got between the log before it and the base; none where there is no such gap.
+    /// The gap between the archived log and this base, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
-    /// When the last gap ended that an earlier base follows, in milliseconds since 1970.
+    /// When the last gap before an earlier base ended, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_gap_at: Option<u64>,
-    /// Parts with entries that the state needs: numbers 0, 1, ...
+    /// The number of parts with entries that the state needs. They are numbered from 0.
     pub entry_parts: u32,
-    /// Parts of the state, which come after those.
+    /// The number of state parts, which follow the entry parts.
     pub state_parts: u32,
     /// Bytes of all parts, before they are compressed.
     pub bytes: u64,
 }
 
-/// Some of a shard's log that is not in the archive, up to a base.
+/// A range of a shard's log that is missing from the archive, and ends at a base.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gap {
     /// The first entry that is missing.
     pub from: u64,
-    /// All that was confirmed before this time is archived, in milliseconds since 1970; 0 where that is not known.
+    /// Everything confirmed before this time is archived. In milliseconds since 1970; 0 if unknown.
     pub complete_until: u64,
 }
 
-/// What is said of a gap before its base is there.
+/// Records a gap until the base that ends it exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GapNote {
-    /// The gap. The archive may have some entries of it: those of a write whose answer was lost, or of a later leader.
+    /// The gap. The archive may have some of its entries, from a write whose response was lost or from a later leader.
     pub gap: Gap,
-    /// The last entry that was committed then. The note is of no account once the archive has that, in its log or in a base.
+    /// The commit index when the gap was noted. The note is obsolete once the archive has that entry, in its log or in
+    /// a base.
     pub committed: u64,
 }
 
 impl Base {
-    /// The name of a base at this index. Of two that are made at the same index, each has its own.
+    /// Returns the id of a base at `index`. `random` distinguishes bases made at the same index.
     #[must_use]
     pub fn id(index: u64, random: u32) -> String {
         format!("{index:020}-{random:08x}")
     }
 
-    /// What stands in for the base that is to end a gap, so that the log can go on behind this entry before that is there. It has
-    /// no parts and is never whole, so no restore begins with it, and none goes over the gap: also of a build that takes it for a
-    /// base. Its name comes before that of a base at the same index, as long as that has another number than 0.
+    /// Returns a placeholder for the base that will end a gap, so that the archived log can continue after `index`
+    /// before that base exists. It has no parts and is never complete, so no restore starts from it or crosses the gap,
+    /// even in a build that treats it as a base. Its id sorts before that of a base at the same index, provided that
+    /// one's random number is not 0.
     #[must_use]
     pub fn stand_in(group: u32, (term, index): (u64, u64), gap: Gap, now: u64) -> Self {
         Self {
@@ -89,14 +92,14 @@ impl Base {
         }
     }
 
-    /// Whether it is one of [`Base::stand_in`].
+    /// Returns whether this is a placeholder from [`Base::stand_in`].
     #[must_use]
     pub fn is_stand_in(&self) -> bool {
         self.complete_from == u64::MAX
     }
 
-    /// Whether a base can have this name: one that [`Base::id`] makes, or that of a base which it replaces at the same index
-    /// with one more random number behind it, so that it sorts later.
+    /// Returns whether `id` is a valid base id: either one from [`Base::id`], or the id of a replaced base at the same
+    /// index with another random number appended, so that it sorts later.
     pub(crate) fn is_id(id: &str) -> bool {
         let Some((index, randoms)) = id.split_once('-') else { return false };
         let Ok(number) = index.parse::<u64>() else { return false };
@@ -105,7 +108,7 @@ impl Base {
         })
     }
 
-    /// The index in an id of [`Base::id`], which sorts as it does.
+    /// Returns the index part of an id from [`Base::id`]. It sorts like the index.
     #[must_use]
     pub fn index_in(id: &str) -> &str {
         id.split('-').next().unwrap_or(id)
@@ -117,18 +120,18 @@ impl Base {
         self.gap.map(|_| self.complete_at).or(self.earlier_gap_at)
     }
 
-    /// Whether all that its state needs is there where the log's last entry is the one before `log_ends`: what was given free
-    /// while it was made is in the log behind it only.
+    /// Returns whether the base is complete with a log that ends just before `log_ends`. Only the log after the base
+    /// records which entries were freed while it was made.
     #[must_use]
     pub fn is_whole(&self, log_ends: u64) -> bool {
         self.complete_from == self.index || self.complete_from < log_ends
     }
 }
 
-/// Entries that a state needs, index and record.
+/// The index and record of an entry that a state needs.
 pub type NeededEntry = (u64, Bytes);
 
-/// Entries as a part of a base.
+/// Encodes `entries` as a base part.
 pub(crate) fn pack_entries(entries: &[NeededEntry], out: &mut BytesMut) {
     out.reserve(entries.iter().map(|(_, record)| 12 + record.len()).sum());
     for (index, record) in entries {

@@ -1,4 +1,4 @@
-//! Writes once, reads, lists; and says what went wrong in words.
+//! Writes objects once, reads and lists them, and turns failures into readable errors.
 
 use std::{error::Error, io, iter::successors, sync::Arc, time::Duration};
 
@@ -18,46 +18,46 @@ use crate::{
     turns::{Objects, Turns},
 };
 
-/// How long one call may take, whatever hangs, unless it writes or reads an object.
+/// The overall timeout of a call that does not write or read an object.
 const CALL_WITHIN: Duration = Duration::from_secs(60);
-/// For each so many bytes of an object there is the time of a request: 0.56 Mbit/s. A message of 16 MiB is then through, or has
-/// failed, within the five minutes after which a backup that does not get on is given up.
+/// A transfer gets one request timeout per this many bytes: 0.56 Mbit/s. A 16 MiB message then completes or fails
+/// within the five minutes after which a stalled backup is abandoned.
 const BYTES_IN_TIME: u64 = 2 << 20;
-/// The most bytes of an object: its content may be of a kind that compression makes no smaller.
+/// The maximum size of an object, allowing for incompressible content.
 const MOST_OBJECT_BYTES: u64 = MOST_BYTES as u64 + (1 << 20);
-/// The most bytes that are kept of what a store says. A proxy answers with a whole page, and a broker's status, of which only so
-/// much is read, may have that once for each shard.
+/// The maximum length kept of a store's error message. A proxy answers with a whole page, which may appear once per
+/// shard in a broker's status, and that is read only up to a size limit.
 const MOST_SENTENCE_BYTES: usize = 1 << 10;
 
 /// A store or directory that objects are written to and read from. Cheap to clone.
 ///
-/// No list has what stores and file systems put there by themselves: the marker of the folder that is listed, and whatever has a
-/// name that begins with a dot, or lies in a folder that has. An archive makes no such name.
+/// Listings omit the entries that stores and file systems create themselves: the marker of the listed folder, and
+/// anything whose name or folder starts with a dot. An archive never creates such names.
 #[derive(Debug, Clone)]
 pub struct Destination {
     place: Arc<Place>,
     store: Arc<dyn ObjectStore>,
-    /// The same, to write and read objects. Its requests have no time limit, as the library has one for all sizes: see
-    /// [`Self::time_for`].
+    /// A second client for the same store, to write and read objects. Its requests have no timeout, because the library
+    /// uses one for all sizes: see [`Self::time_for`].
     transfers: Arc<dyn ObjectStore>,
     turns: Turns,
-    /// None at a store, which has no links.
+    /// `None` for an object store, which has no symbolic links.
     directory: Option<Directory>,
     #[cfg(feature = "simulation")]
     hindrances: Arc<crate::Hindrances>,
 }
 
-/// What became of an object that was to be written.
+/// The result of writing an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Put {
-    /// It is there, durably.
+    /// The object was written durably.
     Written,
-    /// One of that name is there already, durably, and stays as it is. It may be this one: an answer that was lost is asked for
-    /// again.
+    /// A durable object of that name already exists, and is unchanged. It may come from this write, because a request
+    /// is retried if its response is lost.
     Exists,
 }
 
-/// What kind of trouble there is.
+/// The kind of a destination error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     /// There is nothing of that name.
@@ -66,34 +66,34 @@ pub enum Trouble {
     Refused,
     /// It is full.
     Full,
-    /// It is more than is read at once.
+    /// The object exceeds the size limit for a read.
     TooLarge,
     /// It cannot be reached, or failed: it may work later.
     Failed,
-    /// What says where it is makes no sense.
+    /// The location is invalid.
     Invalid,
 }
 
-/// A destination did not do what was asked.
+/// A request to a destination failed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} in {place}: {reason}")]
 pub struct DestinationError {
-    /// What was asked, as a verb and an object.
+    /// The operation, as a verb and an object.
     action: String,
-    /// Where.
+    /// The destination's location.
     place: String,
-    /// Why not.
+    /// The cause.
     reason: String,
-    /// The kind of it.
+    /// The kind of error.
     pub trouble: Trouble,
 }
 
 impl Destination {
-    /// A destination that is opened, and not yet asked anything. Blocks for as long as a directory does not answer.
+    /// Opens a destination without sending a request. Blocks for as long as a directory is unresponsive.
     ///
     /// # Errors
     ///
-    /// What says where it is makes no sense, or the directory is not there.
+    /// The location is invalid, or the directory does not exist.
     pub fn open(place: Place) -> Result<Self, DestinationError> {
         let invalid = |error: object_store::Error| DestinationError {
             action: "open the archive".to_owned(),
@@ -118,7 +118,7 @@ impl Destination {
         })
     }
 
-    /// An empty one in memory, and what is wrong with it.
+    /// Returns an empty in-memory destination, and its handle for fault injection.
     #[cfg(feature = "simulation")]
     #[must_use]
     pub fn in_memory() -> (Self, Arc<crate::Hindrances>) {
@@ -137,7 +137,7 @@ impl Destination {
         )
     }
 
-    /// Where it is.
+    /// Returns its location.
     #[must_use]
     pub fn place(&self) -> &Place {
         &self.place
@@ -155,7 +155,8 @@ impl Destination {
             .checked_call(path.clone(), async move { store.put_opts(&path, PutPayload::from(object), options).await });
         match self.within_limit(limit, &action, write).await? {
             Ok(_) => Ok(Put::Written),
-            // The library says so of every 409, by which a store also refuses a write that meets another request, and keeps none.
+            // The library reports every 409 this way, but a store also uses 409 to reject a write that races with
+            // another request, and then stores nothing.
             Err(conflict @ object_store::Error::AlreadyExists { .. }) => match self.is_there(&action, name).await? {
                 true => self.make_durable(&action, name).await.map(|()| Put::Exists),
                 false => {
@@ -167,7 +168,7 @@ impl Destination {
         }
     }
 
-    /// Whether there is an object of this name, which is not read for that.
+    /// Returns whether the object `name` exists, without reading it.
     async fn is_there(&self, action: &str, name: &str) -> Result<bool, DestinationError> {
         let (store, path) = (self.store.clone(), self.path(action, name)?);
         let look = self.checked_call(path.clone(), async move { store.head(&path).await });
@@ -178,8 +179,8 @@ impl Destination {
         }
     }
 
-    /// A file has its name before that is synced, and whoever wrote it may have failed at that, or be at it still. What a store
-    /// shows is durable.
+    /// Makes an existing object durable. A file's name is visible before it is synced, and its writer may have failed
+    /// to sync it or not be done yet. In an object store, anything visible is durable.
     async fn make_durable(&self, action: &str, name: &str) -> Result<(), DestinationError> {
         let Some(directory) = self.directory.clone() else { return Ok(()) };
         let path = self.path(action, name)?;
@@ -204,7 +205,7 @@ impl Destination {
         self.within_limit(self.time_for(size), &action, read).await?.map_err(|error| self.error(action, &error))
     }
 
-    /// Deletes an object; success where there is none.
+    /// Deletes an object. Succeeds if there is none.
     pub(crate) async fn delete(&self, name: &str) -> Result<(), DestinationError> {
         let action = format!("delete {name}");
         let path = self.path(&action, name)?;
@@ -221,7 +222,8 @@ impl Destination {
         }
     }
 
-    /// Deletes a folder of a directory, if it is empty; at a store it goes with its last object. Who writes there makes it anew.
+    /// Deletes a folder of a directory if it is empty; in an object store it disappears with its last object. A later
+    /// write recreates it.
     pub(crate) async fn delete_folder(&self, folder: &str) -> Result<(), DestinationError> {
         let Some(directory) = self.directory.clone() else { return Ok(()) };
         let action = format!("delete {folder}");
@@ -230,7 +232,7 @@ impl Destination {
         self.within(&action, delete).await?.map_err(|error| self.error(action, &error))
     }
 
-    /// The objects in a folder, in no order; with `after`, those whose names come after that.
+    /// Lists the objects in `folder`, unordered. With `after`, lists only names that sort after it.
     pub(crate) fn objects_in(
         &self,
         folder: &str,
@@ -270,8 +272,8 @@ impl Destination {
         Ok(found.into_iter().filter(|name| may_be_of_archive(&listed, name)).map(String::from).collect())
     }
 
-    /// When the last of the objects in a folder was written, in milliseconds since 1970 by the destination's clock; none where
-    /// there is none.
+    /// Returns the latest write time of the objects in `folder`, in milliseconds since 1970 by the destination's clock,
+    /// or `None` if it is empty.
     pub(crate) async fn last_written(&self, folder: &str) -> Result<Option<u64>, DestinationError> {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
@@ -284,7 +286,7 @@ impl Destination {
         Ok(last)
     }
 
-    /// Makes a call in its turn, unless the way to this name leads through a link.
+    /// Runs `call` within the concurrency limit. Fails if the path to `name` goes through a symbolic link.
     fn checked_call<T: Send + 'static>(
         &self,
         name: Path,
@@ -297,7 +299,7 @@ impl Destination {
         })
     }
 
-    /// Lists a folder in turns: all of it, or what comes after a name.
+    /// Lists `folder` within the concurrency limit: all of it, or the names that follow `after`.
     fn objects(&self, folder: Path, after: Option<Path>) -> Objects {
         let listed = folder.clone();
         let all = match (self.directory.clone(), after) {
@@ -308,8 +310,8 @@ impl Destination {
         Box::pin(all.try_filter(move |object| ready(may_be_of_archive(&listed, &object.location))))
     }
 
-    /// How long it may take to write or read so many bytes. No part is smaller than a message, so with one limit for all, a slow
-    /// way would never take a large one, nor what comes behind it.
+    /// Returns the timeout for writing or reading `bytes` bytes. A part holds at least one message, so with a fixed
+    /// timeout a slow connection would never get past a large one.
     fn time_for(&self, bytes: u64) -> Duration {
         let least = if self.directory.is_some() { CALL_WITHIN } else { REQUEST_WITHIN };
         least.max(Duration::from_secs(REQUEST_WITHIN.as_secs() * bytes.div_ceil(BYTES_IN_TIME)))
@@ -362,13 +364,14 @@ impl Destination {
     }
 }
 
-/// Whether a name in the list of a folder counts. The marker `folder/` comes from the library without its slash.
+/// Returns whether to include `name` in the listing of `folder`. The library returns the marker `folder/` without its
+/// slash.
 fn may_be_of_archive(folder: &Path, name: &Path) -> bool {
     let mut below = name.parts().skip(folder.parts().count());
     name != folder && !below.any(|part| AsRef::<str>::as_ref(&part).starts_with('.'))
 }
 
-/// What a library says, and why, as far as that says more; of a long one the beginning.
+/// Formats a library error with those causes that add information, and truncates a long message.
 fn sentence_of(error: &object_store::Error) -> String {
     let whole = causes(error).map(ToString::to_string).fold(error.to_string(), |sentence, more| {
         if sentence.contains(&more) { sentence } else { format!("{sentence}: {more}") }
@@ -383,7 +386,7 @@ fn io_kind(error: &object_store::Error) -> Option<io::ErrorKind> {
     causes(error).find_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()))
 }
 
-/// What is behind an error, the nearest first.
+/// Iterates over an error's causes, nearest first.
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {
     successors(error.source(), |&cause| cause.source())
 }

@@ -1,8 +1,9 @@
-//! A digest of a shard's state: whoever restores it can tell that it is as it was.
+//! A digest of a shard's state, by which a restore verifies its result.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-/// The digest of a state, made as the state is read: SHA-256 of its bytes, in hexadecimal, behind the format that they are in.
+/// Computes a state's digest incrementally: the state's format version, followed by the SHA-256 of its bytes in
+/// hexadecimal.
 pub struct StateDigest {
     format: Option<u8>,
     context: Context,
@@ -29,7 +30,7 @@ impl StateDigest {
         digest.finish()
     }
 
-    /// Takes what comes next of the state.
+    /// Adds the next part of the state.
     pub fn update(&mut self, part: &[u8]) {
         self.format = self.format.or(part.first().copied());
         self.context.update(part);
@@ -43,7 +44,8 @@ impl StateDigest {
         format!("{}:{hexadecimal}", self.format.unwrap_or(0))
     }
 
-    /// Whether two states differ. Those in different formats cannot be told apart.
+    /// Returns whether two digests show that their states differ. Returns `false` for different formats, which cannot
+    /// be compared.
     #[must_use]
     pub fn differ(one: &str, two: &str) -> bool {
         let format = |digest: &str| digest.split(':').next().map(str::to_owned);

@@ -1,10 +1,10 @@
-//! No link below the root of a directory is followed.
+//! Accesses a directory without following symbolic links below its root.
 //!
-//! Whoever else writes to the volume can make one that leads to the broker's own data, and `object_store` follows links. It is
-//! asked only after a look at the path; a link that is made between the two is followed. Deleting does not go through it, and
-//! has no such race.
+//! Anyone else who writes to the volume can create a link to the broker's own data, and `object_store` follows links.
+//! So the path is checked before the library is called; a link created in between is still followed. Deleting bypasses
+//! the library and has no such race.
 //!
-//! Nor does listing, as the library leaves out, without a word, every entry that the file system fails to look at.
+//! Listing bypasses it too, because the library silently omits every entry that the file system fails to inspect.
 
 use std::{
     fs::{self, DirEntry, FileType, ReadDir},
@@ -22,28 +22,29 @@ use tokio::task::spawn_blocking;
 
 use crate::turns::Parts;
 
-/// How many folders deep it may go in one whose objects are listed. The archive makes none there.
+/// The maximum depth of subfolders in a listed folder. The archive creates none there.
 const MOST_DEPTH: usize = 4;
-/// How many entries of folders are looked at by one call on a thread that may block.
+/// The number of directory entries that one blocking call examines.
 const LISTED_AT_A_TIME: usize = 1024;
 
-/// The root of a directory, which may itself have been named by a link.
+/// The root of a directory. The path to the root itself may be a link.
 #[derive(Debug, Clone)]
 pub(crate) struct Directory(PathBuf);
 
 impl Directory {
-    /// Blocks for as long as it does not answer.
+    /// Resolves `root`. Blocks for as long as the file system is unresponsive.
     pub(crate) fn at(root: &Path) -> Result<Self> {
         fs::canonicalize(root).map(Self).map_err(failed)
     }
 
-    /// Fails where a name, or a folder on the way to it, is there and is neither a file nor a folder.
+    /// Fails if any component of `name` exists and is neither a file nor a folder.
     pub(crate) async fn check(self, name: Name) -> Result<()> {
         spawn_blocking(move || self.path_to(&name).map(drop)).await?.map_err(failed)
     }
 
-    /// The objects in a folder and below it, in no order; with `after`, those whose names come after that. The list ends with an
-    /// error at whatever is neither a file nor a folder, or cannot be looked at; unless its name begins with a dot.
+    /// Lists the objects in `folder` recursively, unordered; with `after`, only names that sort after it. The listing
+    /// ends with an error at an entry that is neither a file nor a folder, or cannot be inspected, unless its name
+    /// starts with a dot.
     pub(crate) fn list(self, folder: Name, after: Option<Name>) -> Parts {
         let begin = async move {
             let top = spawn_blocking(move || self.entries_of(folder)).await?.map_err(failed)?;
@@ -55,7 +56,8 @@ impl Directory {
         Box::pin(once(begin).try_flatten())
     }
 
-    /// The folders in a folder, in no order. A link counts as one, so that whoever wants it is told why it is not followed.
+    /// Lists the subfolders of `folder`, unordered. A link counts as one, so that a caller who uses it learns why it is
+    /// not followed.
     pub(crate) async fn folders(self, folder: Name) -> Result<Vec<Name>> {
         let list = move || {
             let mut folders = Vec::new();
@@ -73,10 +75,10 @@ impl Directory {
         spawn_blocking(list).await?.map_err(failed)
     }
 
-    /// Deletes a file; success where there is none.
+    /// Deletes a file. Succeeds if there is none.
     pub(crate) async fn delete(self, name: Name) -> Result<()> {
         let delete = move || {
-            // Only to say which link is in the way.
+            // This check only serves to name the offending link in the error.
             self.path_to(&name)?;
             self.unlink(&name, AtFlags::empty())
         };
@@ -86,13 +88,13 @@ impl Directory {
         }
     }
 
-    /// Deletes a folder if it is empty. One that stays, for whatever reason, must keep nothing else from being removed.
+    /// Deletes a folder if it is empty. Ignores a failure, which must not block other removals.
     pub(crate) async fn delete_folder(self, name: Name) -> Result<()> {
         let _ = spawn_blocking(move || self.unlink(&name, AtFlags::REMOVEDIR)).await?;
         Ok(())
     }
 
-    /// Syncs the folders on the way to a file, so that a loss of power does not take its name back.
+    /// Syncs a file's parent folders, so that its name survives a power loss.
     pub(crate) async fn sync(self, name: Name) -> Result<()> {
         let sync = move || -> io::Result<()> {
             let file = self.path_to(&name)?;
@@ -122,7 +124,7 @@ impl Directory {
         Ok(path)
     }
 
-    /// Each folder is opened from the one before, so that no link is followed, whenever it is made.
+    /// Opens each folder relative to its parent, so that no link is followed, even one created concurrently.
     fn unlink(&self, name: &Name, how: AtFlags) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let name: &str = name.as_ref();
@@ -136,7 +138,7 @@ impl Directory {
     }
 }
 
-/// A list that is under way.
+/// A listing in progress.
 struct Walk {
     /// The folders that are being read, the outermost first.
     open: Vec<(Name, ReadDir)>,
@@ -144,7 +146,8 @@ struct Walk {
 }
 
 impl Walk {
-    /// The objects among some more entries, which may be none of them, and what is left; none at the end.
+    /// Examines the next batch of entries. Returns the objects among them, possibly none, and the rest of the walk;
+    /// `None` at the end.
     fn next_part(mut self) -> io::Result<Option<(Vec<ObjectMeta>, Self)>> {
         if self.open.is_empty() {
             return Ok(None);
@@ -184,7 +187,8 @@ impl Walk {
     }
 }
 
-/// No list of a destination has it, so it must fail none: it is not looked at, nor entered, and its name may be any.
+/// Listings omit hidden entries, so these must not cause errors: they are neither inspected nor entered, and may have
+/// any name.
 fn is_hidden(entry: &DirEntry) -> bool {
     entry.file_name().as_encoded_bytes().starts_with(b".")
 }
@@ -193,13 +197,13 @@ fn name_of(folder: &Name, entry: &DirEntry) -> io::Result<Name> {
     Name::parse(format!("{folder}/{}", entry.file_name().display())).map_err(io::Error::other)
 }
 
-/// `object_store` writes an object under its name with `#` and a number, and gives it its own name once it is whole.
+/// `object_store` writes an object under its name plus `#` and a number, and renames it once it is complete.
 fn is_being_written(name: &Name) -> bool {
     let number = name.filename().and_then(|file| file.split_once('#'));
     number.is_some_and(|(_, number)| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
-/// Not only links: who opens a FIFO waits for ever.
+/// Rejects special files as well as links: opening a FIFO blocks forever.
 fn check_kind(path: &Path, kind: FileType) -> io::Result<()> {
     if kind.is_file() || kind.is_dir() {
         return Ok(());
@@ -208,7 +212,7 @@ fn check_kind(path: &Path, kind: FileType) -> io::Result<()> {
     Err(io::Error::other(format!("{} is {what}, which an archive must not have; remove it", path.display())))
 }
 
-/// What is not there leads nowhere, and what that means is for the call itself to say.
+/// Maps a missing path to `None`. It cannot lead anywhere, and the operation itself decides what its absence means.
 fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),

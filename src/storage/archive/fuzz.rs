@@ -1,4 +1,4 @@
-//! Any bytes as objects of an archive and as what is in them, for `cargo xtask fuzz`.
+//! Fuzz targets for `cargo xtask fuzz`: treat arbitrary bytes as archive objects and their contents.
 
 use std::fmt::Debug;
 
@@ -13,14 +13,14 @@ use crate::{
     sealed::{self, Tools},
 };
 
-/// Under which all objects lie here.
+/// The name of every fuzzed object.
 const NAME: &str = "object";
-/// What was compressed may be a thousand times as long as the input: no more of it than this is written again.
+/// The largest content that is sealed again. Decompressed content may be a thousand times as long as the input.
 const MOST_AGAIN: usize = 1 << 20;
 
-/// Opens an object that has these bytes before its checksum, which is right.
+/// Opens an object made of `input` and a valid checksum.
 ///
-/// Panics where its content does not come back once it is an object again.
+/// Panics if its content does not survive being sealed and opened again.
 pub fn open(input: &[u8]) {
     let mut checksum = Digest::new(CrcAlgorithm::Crc64Nvme);
     for part in [&(NAME.len() as u32).to_le_bytes()[..], NAME.as_bytes(), input] {
@@ -34,9 +34,9 @@ pub fn open(input: &[u8]) {
     }
 }
 
-/// Reads these bytes as what is in each kind of object.
+/// Decodes `content` as the content of each kind of object.
 ///
-/// Panics where something that could be read is not read again as it was written.
+/// Panics if a decoded value does not survive a round trip.
 pub fn read(content: &Bytes) {
     there_and_back(content, LogPart::unpack, LogPart::pack);
     there_and_back(content, unpack_entries, |entries, out| pack_entries(entries, out));
@@ -45,7 +45,7 @@ pub fn read(content: &Bytes) {
     from_json::<ClusterRecord>(content);
 }
 
-/// What is in an object of each kind.
+/// Returns sample content for each kind of object.
 #[must_use]
 pub fn contents() -> Vec<Bytes> {
     let command = Some(Bytes::from_static(b"command"));
@@ -88,7 +88,7 @@ pub fn contents() -> Vec<Bytes> {
     ]
 }
 
-/// What [`open()`] finds this content in.
+/// Returns input that [`open()`] decodes to `content`.
 #[must_use]
 pub fn object(content: &[u8]) -> Bytes {
     let object = seal(content);

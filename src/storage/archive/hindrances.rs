@@ -1,4 +1,4 @@
-//! What a simulation has go wrong at a destination.
+//! Fault injection for a simulated destination.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::sleep;
 
-/// What is wrong with a destination in memory; nothing at first.
+/// The faults of an in-memory destination; initially none.
 #[derive(Debug, Default)]
 pub struct Hindrances {
     away: AtomicBool,
@@ -16,12 +16,12 @@ pub struct Hindrances {
 }
 
 impl Hindrances {
-    /// Whether it is out of reach, from now on.
+    /// Sets whether the destination is unreachable.
     pub fn set_away(&self, away: bool) {
         self.away.store(away, Ordering::Relaxed);
     }
 
-    /// How long it takes to write a part of a base, from now on: as if bases were large.
+    /// Sets how long writing a base part takes, to simulate large bases.
     pub fn set_base_part(&self, takes: Duration) {
         self.base_part.store(u64::try_from(takes.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
@@ -30,7 +30,7 @@ impl Hindrances {
         self.away.load(Ordering::Relaxed)
     }
 
-    /// Waits for as long as it takes to write an object of this name.
+    /// Sleeps for the simulated time to write the object `name`.
     pub(crate) async fn hold_up(&self, name: &str) {
         let millis = self.base_part.load(Ordering::Relaxed);
         if millis > 0 && name.contains("/base/") {

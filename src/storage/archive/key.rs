@@ -1,4 +1,4 @@
-//! What objects are encrypted with.
+//! The encryption key for objects.
 
 use std::fmt;
 
@@ -8,33 +8,34 @@ use aws_lc_rs::{
     hkdf::{HKDF_SHA256, KeyType, Salt},
 };
 
-/// The fewest bytes of a secret.
+/// The minimum length of a secret.
 const LEAST_BYTES: usize = 16;
-/// The most bytes of a secret.
+/// The maximum length of a secret.
 const MOST_BYTES: usize = 4096;
 /// Bytes of a salt.
 pub(crate) const SALT_BYTES: usize = 16;
 /// Bytes of a key's id.
 pub(crate) const ID_BYTES: usize = 8;
 
-/// A secret that objects are encrypted with. Each object has a key of its own, which is made of the secret and of the object's
-/// salt (HKDF with SHA-256, RFC 5869), and encrypts that object alone (AES-256-GCM, NIST SP 800-38D).
+/// A secret that encrypts objects. Each object has its own key, derived from the secret and the object's salt (HKDF
+/// with SHA-256, RFC 5869), which encrypts only that object (AES-256-GCM, NIST SP 800-38D).
 #[derive(Clone)]
 pub struct Key {
     secret: Vec<u8>,
     id: [u8; ID_BYTES],
 }
 
-/// Why there is no key.
+/// A secret cannot be used as a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a key for encryption has between 16 and 4096 bytes, and this one has {bytes}")]
 pub struct KeyError {
-    /// How many it has.
+    /// The secret's length.
     bytes: usize,
 }
 
 impl Key {
-    /// A key made of a secret of 16 to 4096 bytes. It should be random: who knows objects and guesses the secret reads them.
+    /// Creates a key from a secret of 16 to 4096 bytes. The secret should be random: anyone who has the objects and
+    /// guesses it can read them.
     ///
     /// # Errors
     ///
@@ -50,12 +51,12 @@ impl Key {
         Ok(Self { secret: secret.to_vec(), id })
     }
 
-    /// Tells keys apart, and says nothing of them.
+    /// Returns an id that distinguishes keys without revealing anything about them.
     pub(crate) fn id(&self) -> [u8; ID_BYTES] {
         self.id
     }
 
-    /// Encrypts in place, and adds a tag; what is `beside` it must be the same when it is decrypted.
+    /// Encrypts in place and appends a tag. `beside` is the associated data, which must be the same for decryption.
     pub(crate) fn seal(
         &self,
         salt: &[u8; SALT_BYTES],
@@ -65,7 +66,7 @@ impl Key {
         self.for_object(salt)?.seal_in_place_append_tag(only_nonce(), Aad::from(beside), content)
     }
 
-    /// Decrypts in place; gives what was encrypted.
+    /// Decrypts in place and returns the plaintext.
     pub(crate) fn open<'a>(
         &self,
         salt: &[u8; SALT_BYTES],
@@ -88,7 +89,7 @@ impl fmt::Debug for Key {
     }
 }
 
-/// A key encrypts one content, and so needs no other nonce.
+/// Each key encrypts only one object, so a fixed nonce is enough.
 fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }

@@ -1,4 +1,4 @@
-//! What a backup is made of, and where it lies: an object store, or a directory.
+//! The objects that make up a backup, and their storage in an object store or a directory.
 //!
 //! ```text
 //!   the entries of a shard's log --pack--> LogPart --seal--> an object, whole --put--> Destination
@@ -27,9 +27,9 @@
 //! | `hindrances.rs` | fault injection for `cargo xtask simulate`: an unavailable destination, or slow bases |
 //! | `fuzz.rs` | fuzzes archive objects, for `cargo xtask fuzz` |
 //!
-//! Invariants: an object is written once, and never changed; what is read was written by an archive, under that name, and is
-//! whole, or it is refused with its name; where there is a key, it was written with that key; keys and passwords are in no
-//! message and no `Debug`. Why it is made so is in `docs/decisions/0016-what-a-backup-is-made-of.md`.
+//! Invariants: an object is written once and never changed. A read returns only an intact object that an archive wrote
+//! under that name, and with the key if there is one; otherwise it fails with the object's name. Keys and passwords
+//! never appear in messages or `Debug` output. The rationale is in `docs/decisions/0016-what-a-backup-is-made-of.md`.
 
 mod archive;
 mod backup;

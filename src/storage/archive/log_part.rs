@@ -8,28 +8,29 @@
 use bytes::{Bytes, BytesMut};
 use ferrymq_wire::{Malformed, Reader, Write as _};
 
-/// Bytes of an entry beside its command.
+/// The size of an entry without its command.
 const ENTRY_BYTES: usize = 8 + 8 + 1 + 4;
 
 /// An entry of a shard's log, committed: it never changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     pub term: u64,
-    /// Milliseconds since 1970, by that leader's clock; 0 where it is no command.
+    /// Milliseconds since 1970, by that leader's clock; 0 if the entry is not a command.
     pub time: u64,
-    /// The command, in the encoding of the shard's machine; none where the entry is the log's own, such as a change of members.
+    /// The command, as the shard's state machine encodes it. `None` for Raft's own entries, such as a membership
+    /// change.
     pub command: Option<Bytes>,
 }
 
-/// Entries of a shard's log, one after the other.
+/// Consecutive entries of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogPart {
     /// The shard; 0 is the catalogue.
     pub group: u32,
     /// The index of the first of them.
     pub first: u64,
-    /// The term of the entry before the first; 0 where there is none.
+    /// The term of the entry before the first; 0 if there is none.
     pub term_before: u64,
     /// The entries.
     pub entries: Vec<Entry>,
@@ -42,7 +43,7 @@ impl LogPart {
         self.first.saturating_add(self.entries.len() as u64)
     }
 
-    /// The term of the last entry; of the one before the first where there is none.
+    /// Returns the term of the last entry, or `term_before` if the part is empty.
     #[must_use]
     pub fn last_term(&self) -> u64 {
         self.entries.last().map_or(self.term_before, |entry| entry.term)

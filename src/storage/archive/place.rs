@@ -1,8 +1,8 @@
-//! Which store or directory.
+//! The location of an archive: an object store or a directory.
 
 use std::{fmt, path::PathBuf};
 
-/// What nobody else is to know. It is in no message and no `Debug`.
+/// A credential. It never appears in messages or `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -24,15 +24,15 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Where an archive is. `prefix` is what the names of all of its objects begin with; it may be empty.
+/// The location of an archive. The names of all its objects start with `prefix`, which may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
-    /// A directory that is there, such as one of a mounted volume.
+    /// An existing directory, for example on a mounted volume.
     Directory {
         /// The directory.
         path: PathBuf,
     },
-    /// A bucket of Amazon S3, or of a store that speaks as it does. It must know conditional writes (`If-None-Match`).
+    /// A bucket of Amazon S3 or a compatible store. It must support conditional writes (`If-None-Match`).
     S3 {
         /// The bucket.
         bucket: String,
@@ -44,7 +44,7 @@ pub enum Place {
         region: Option<String>,
         /// Access key and its secret. Default: those that the machine or the pod has.
         credentials: Option<(String, Secret)>,
-        /// Authorities that may have signed the store's certificate, beside the public ones: PEM (RFC 7468).
+        /// Certificate authorities to trust for the store, in addition to the public ones, as PEM (RFC 7468).
         authorities: Option<String>,
     },
     /// A bucket of Google Cloud Storage.

@@ -1,4 +1,4 @@
-//! An object as it lies there.
+//! The stored format of an object.
 //!
 //! ```text
 //!   head     magic 8 | version 2 | encrypted 1 | zero 1 | id of the key 8 | salt 16 | length of the content 8
@@ -6,8 +6,8 @@
 //!   checksum CRC-64/NVME of the name's length 4, the name, head and body: 8
 //! ```
 //!
-//! Integers are little-endian. In every version the checksum is the last 8 bytes, so that damage is never taken for a newer
-//! version. Salt and id of the key are zeros where nothing is encrypted.
+//! Integers are little-endian. In every version the checksum is the last 8 bytes, so that corruption is never mistaken
+//! for a newer version. The salt and key id are zeros in an unencrypted object.
 
 use aws_lc_rs::rand;
 use bytes::{Bytes, BytesMut};
@@ -24,14 +24,14 @@ const MAGIC: [u8; 8] = *b"FERRYARC";
 const VERSION: u16 = 1;
 const HEAD_BYTES: usize = 8 + 2 + 1 + 1 + ID_BYTES + SALT_BYTES + 8;
 const CHECKSUM_BYTES: usize = 8;
-/// Quick, and as small as makes a difference for what was not compressed before.
+/// Fast, and achieves the savings that matter on data that is not already compressed.
 const LEVEL: i32 = 1;
-/// Level 1, quicker by a quarter and as small for messages: a table of matches that stays in the processor's first cache, and
-/// larger steps over what matches nothing, of which the letters are still compressed.
+/// Tunes level 1 to be a quarter faster with the same ratio on messages: a match table that fits in the L1 cache, and
+/// larger steps over data without matches, whose literals are still compressed.
 const PARAMETERS: [CParameter; 3] =
     [CParameter::HashLog(12), CParameter::TargetLength(2), CParameter::LiteralCompressionMode(ParamSwitch::Enable)];
 
-/// The most bytes of an object's content. What is archived together ends long before; one entry of a log alone fits.
+/// The maximum size of an object's content. Batches end far below it, and a single log entry fits.
 pub const MOST_BYTES: usize = 128 << 20;
 
 /// An object cannot be written or read.
@@ -47,13 +47,13 @@ pub struct ObjectError {
 /// What is the matter with an object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// It is not what was written, or not under this name.
+    /// It is corrupt, or was written under another name.
     #[error("it is damaged: it is not what was written under this name")]
     Damaged,
-    /// It is of another program.
+    /// Another program wrote it.
     #[error("it is no object of an archive of FerryMQ")]
     Foreign,
-    /// It is of a later version of this program.
+    /// A later version of this program wrote it.
     #[error("it is of version {found}, and this program reads up to {VERSION}; read it with a newer one")]
     Newer {
         /// Its version.
@@ -65,22 +65,22 @@ pub enum Problem {
     /// It is encrypted with another key.
     #[error("it is encrypted with another key than the one that was given")]
     OtherKey,
-    /// It is not encrypted, and there is a key: it may be of somebody who can write there, and has not the key.
+    /// It is unencrypted although there is a key. Someone with write access but without the key may have forged it.
     #[error("it is not encrypted, and a key was given: whoever can write there may have made it")]
     Plain,
-    /// It is more than is read at once.
+    /// It exceeds the size limit for a read.
     #[error("it has {bytes} bytes, and the most is {MOST_BYTES}")]
     TooLarge {
-        /// How many it has.
+        /// Its size.
         bytes: u64,
     },
-    /// What is in it makes no sense.
+    /// Its content is malformed.
     #[error("what is in it makes no sense: {0}")]
     Malformed(#[from] Malformed),
-    /// What is in it cannot be understood.
+    /// Its content cannot be parsed.
     #[error("what is in it cannot be understood: {0}")]
     Incomprehensible(String),
-    /// What is in it is of something else than its name says.
+    /// Its content does not match its name.
     #[error("what is in it is not what its name says: {0}")]
     Misplaced(String),
     /// The library for compression or encryption failed.
@@ -88,21 +88,21 @@ pub enum Problem {
     Failed(&'static str),
 }
 
-/// Bytes of room of each kind that are kept for the next object.
+/// The maximum capacity that each buffer keeps for the next object.
 const KEPT_BYTES: usize = 4 << 20;
 
-/// What it takes to make objects, kept from one to the next.
+/// The compressor and buffers for sealing, reused between objects.
 #[derive(Default)]
 pub(crate) struct Tools {
     compressor: Option<Compressor<'static>>,
     content: BytesMut,
     compressed: Vec<u8>,
-    /// Room for objects: that of one serves again when whoever has that object lets go of it.
+    /// The output buffer. An object's space is reused once its owner drops it.
     objects: BytesMut,
 }
 
 impl Tools {
-    /// Compresses what is given.
+    /// Compresses `content` into `self.compressed`.
     fn compress(&mut self, content: &[u8]) -> std::io::Result<()> {
         let compressor = match self.compressor.take() {
             Some(compressor) => compressor,
@@ -122,7 +122,7 @@ fn compressor() -> std::io::Result<Compressor<'static>> {
     Ok(compressor)
 }
 
-/// An object of what is packed, to be written under this name.
+/// Seals the content that `pack` writes into an object, to be stored under `name`.
 pub(crate) fn seal(
     name: &str,
     pack: impl FnOnce(&mut BytesMut),
@@ -172,7 +172,7 @@ fn seal_content(name: &str, content: &[u8], key: Option<&Key>, tools: &mut Tools
     Ok(objects.split().freeze())
 }
 
-/// The content of an object that was written under this name.
+/// Returns the content of an object that was written under `name`.
 pub(crate) fn open(name: &str, object: &[u8], key: Option<&Key>) -> Result<Bytes, ObjectError> {
     content_of(name, object, key).map_err(|problem| ObjectError { name: name.to_owned(), problem })
 }
@@ -203,7 +203,7 @@ fn content_of(name: &str, object: &[u8], key: Option<&Key>) -> Result<Bytes, Pro
         (false, Some(_)) => return Err(Problem::Plain),
         (true, None) => return Err(Problem::NoKey),
         (true, Some(key)) if key.id() != id => return Err(Problem::OtherKey),
-        // It is of this key, and is not what was written under this name.
+        // The key is right, so a failure means that this is not the object written under this name.
         (true, Some(key)) => key.open(&salt, &beside(name, head), &mut body).map_err(|_| Problem::Damaged)?,
     };
     let content = zstd::bulk::decompress(compressed, length).map_err(|_| Problem::Damaged)?;
@@ -216,13 +216,13 @@ fn take<const N: usize>(from: &mut &[u8]) -> Result<[u8; N], Problem> {
     Ok(*part)
 }
 
-/// What is checked with an encrypted content: another name or head makes it unreadable.
+/// Returns the associated data for encryption. Decryption fails with another name or header.
 fn beside(name: &str, head: &[u8]) -> Vec<u8> {
     [&length_of(name)[..], name.as_bytes(), head].concat()
 }
 
-/// Finds every damage of up to eight bytes in a row, and any other but for one in 2^64. Where it has to hold against somebody
-/// who wants to change an object, there is encryption.
+/// Detects any corruption of up to eight consecutive bytes, and misses other corruption once in 2^64. Protection
+/// against tampering is left to encryption.
 fn checksum_of(name: &str, head: &[u8], body: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let mut checksum = Digest::new(CrcAlgorithm::Crc64Nvme);
     for part in [&length_of(name)[..], name.as_bytes(), head, body] {

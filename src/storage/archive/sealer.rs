@@ -1,5 +1,5 @@
-//! The one thread that packs, compresses and encrypts, and back. It keeps what it needs for that; done by whichever threads are
-//! idle, each of them would keep as much.
+//! The single thread that packs, compresses and encrypts objects, and does the reverse. It reuses its buffers; if any
+//! idle thread did this work, each would retain as much memory.
 
 use std::{
     sync::{OnceLock, mpsc},
@@ -16,17 +16,18 @@ static THREAD: OnceLock<Option<mpsc::Sender<Work>>> = OnceLock::new();
 
 #[cfg(feature = "simulation")]
 thread_local! {
-    /// What objects are made with by a thread that does so itself.
+    /// The tools of a thread that seals its own objects.
     static TOOLS: std::cell::RefCell<Option<Tools>> = const { std::cell::RefCell::new(None) };
 }
 
-/// What this thread asks for, it does itself, from now on: a simulation must know what comes after what.
+/// Makes the current thread do its own sealing and opening from now on, because a simulation must control the order of
+/// events.
 #[cfg(feature = "simulation")]
 pub fn seal_here() {
     TOOLS.set(Some(Tools::default()));
 }
 
-/// Does the work there, one after the other; none where the thread cannot be started.
+/// Runs `work` on the sealer thread, one job at a time. Returns `None` if the thread cannot be started.
 pub(crate) async fn on_its_thread<T: Send + 'static>(work: impl FnOnce(&mut Tools) -> T + Send + 'static) -> Option<T> {
     #[cfg(feature = "simulation")]
     if TOOLS.with_borrow(Option::is_some) {
@@ -34,7 +35,7 @@ pub(crate) async fn on_its_thread<T: Send + 'static>(work: impl FnOnce(&mut Tool
     }
     let (done, result) = oneshot::channel();
     let work: Work = Box::new(move |tools| {
-        // Nobody waits for it any more where this fails.
+        // This fails only if the caller has stopped waiting.
         let _ = done.send(work(tools));
     });
     THREAD.get_or_init(start).as_ref()?.send(work).ok()?;

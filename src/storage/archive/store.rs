@@ -1,4 +1,4 @@
-//! How the library is set up for each kind of place.
+//! Configures `object_store` for each kind of location.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,14 +9,15 @@ use object_store::{
 
 use crate::Place;
 
-/// How long a connection to a store may take.
+/// The timeout for connecting to a store.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// How long a request for little may take, and how long any may be tried again before whoever called is told.
+/// The timeout of a small request, and how long any request is retried before the caller gets the error.
 pub(crate) const REQUEST_WITHIN: Duration = Duration::from_secs(30);
-/// How often a request is tried again, within half a second or so, before whoever called is told.
+/// The number of retries, within about half a second, before the caller gets the error.
 const RETRIES: usize = 3;
 
-/// The store at a place. `request_within` holds for each request, with all that it sends and gets; without, who calls must give up.
+/// Builds the client for `place`. `request_within` limits each request, including its upload and download. Without it,
+/// the caller must enforce a timeout.
 pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> object_store::Result<Arc<dyn ObjectStore>> {
     let retry = RetryConfig { max_retries: RETRIES, retry_timeout: REQUEST_WITHIN, ..RetryConfig::default() };
     let client = ClientOptions::new().with_connect_timeout(CONNECT_WITHIN);
@@ -24,26 +25,27 @@ pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> objec
         Some(limit) => client.with_timeout(limit),
         None => client.with_timeout_disabled(),
     };
-    // Also where the machine has no list of authorities, as in the image.
+    // Use bundled root certificates, which also work on a machine that has none, such as the container image.
     let mut client = client.with_no_system_certificates(true);
     for authority in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
         client = client.with_root_certificate(Certificate::from_der(authority)?);
     }
     match place {
-        // Synced: what is said to be written is there after a loss of power.
+        // Sync, so that an acknowledged write survives a power loss.
         Place::Directory { path } => Ok(Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))),
         Place::S3 { bucket, prefix, endpoint, region, credentials, authorities } => {
             for authority in Certificate::from_pem_bundle(authorities.as_deref().unwrap_or_default().as_bytes())? {
                 client = client.with_root_certificate(authority);
             }
-            // What the environment has besides, such as the token of another session, belongs to its own credentials only.
+            // Other settings in the environment, such as another session's token, apply only to the environment's own
+            // credentials.
             let mut builder = match credentials {
                 Some((access_key, secret)) => {
                     AmazonS3Builder::new().with_access_key_id(access_key).with_secret_access_key(secret.shown())
                 }
                 None => AmazonS3Builder::from_env(),
             };
-            // Objects are deleted one at a time, and not every store knows the request for many.
+            // Objects are deleted one at a time, and not every store supports bulk deletes.
             builder = builder.with_bucket_name(bucket).with_retry(retry).with_disable_bulk_delete(true);
             let plain = endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
             builder = builder.with_client_options(client.with_allow_http(plain));

@@ -1,9 +1,10 @@
-//! Calls to a directory take turns.
+//! Limits the concurrent calls to a directory: each call needs a *turn*.
 //!
-//! Each has one of the runtime's threads until the system answers, also when nobody waits for it any more, and a file server
-//! that is gone does not answer for hours. The process needs those threads for its own disk, and to look up names.
+//! Each call occupies a runtime thread until the system responds, even if the caller has given up, and a dead file
+//! server does not respond for hours. The process needs those threads for its own disk and for name resolution.
 //!
-//! Where only one file or folder hangs, it is asked for again and again. Those calls leave turns for the rest of the directory.
+//! If only one file or folder hangs, callers keep retrying it. Those retries leave turns free for the rest of the
+//! directory.
 
 use std::{
     collections::BTreeMap,
@@ -22,33 +23,36 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::Place;
 
-/// Calls to one directory at a time.
+/// The maximum number of concurrent calls to one directory.
 const AT_A_TIME: usize = 16;
-/// How many of them may be to names that another call is at. Not none: a second call may get the answer that the first never does.
+/// How many of those may target a name that another call is using. Not zero: a second call may succeed while the first
+/// hangs forever.
 const REPEATS_AT_A_TIME: usize = AT_A_TIME / 2;
-/// How long a part of a list may take. Longer than other calls: it asks a file server a thousand times.
+/// The timeout for one batch of a listing. Longer than for other calls, because it makes a thousand requests to a file
+/// server.
 const PART_WITHIN: Duration = Duration::from_secs(300);
 
-/// Objects, as they are listed.
+/// A stream of listed objects.
 pub(crate) type Objects = BoxStream<'static, Result<ObjectMeta>>;
-/// The same, as a directory gives them: in parts, each of which is little work, and may be empty.
+/// A directory's listing in batches. Each is cheap to produce, and may be empty.
 pub(crate) type Parts = BoxStream<'static, Result<Vec<ObjectMeta>>>;
 
-/// The turns at a directory; none at a store, whose calls end when they are given up. Its clones are the same turns.
+/// A directory's concurrency limit. An object store has none, because its calls end when they are cancelled. Clones
+/// share the limit.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Turns(Option<Arc<Shared>>);
 
-/// What all calls to one directory share. No semaphore is ever closed.
+/// The state that all calls to one directory share. No semaphore is ever closed.
 #[derive(Debug)]
 struct Shared {
     turns: Arc<Semaphore>,
-    /// For each name that calls are at or wait for, the right of one of them to wait for a turn.
+    /// For each name with running or waiting calls, a permit that lets one of them queue for a turn.
     firsts: Mutex<BTreeMap<Name, Weak<Semaphore>>>,
-    /// The same right for others, of whichever name.
+    /// The permits for additional calls, shared by all names.
     repeats: Arc<Semaphore>,
 }
 
-/// The one that is in use under this key, or else a new one. Those that are in use no more are forgotten.
+/// Returns the value in use for `key`, or creates one. Removes the entries that are no longer in use.
 fn in_use<K: Ord, V>(all: &Mutex<BTreeMap<K, Weak<V>>>, key: K, new: impl FnOnce() -> V) -> Arc<V> {
     let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
     all.retain(|_, one| one.strong_count() > 0);
@@ -58,7 +62,7 @@ fn in_use<K: Ord, V>(all: &Mutex<BTreeMap<K, Weak<V>>>, key: K, new: impl FnOnce
 }
 
 impl Turns {
-    /// The same ones however often a place is opened, which it is anew after each failure.
+    /// Returns the same limit each time `place` is opened, because it is reopened after every failure.
     pub(crate) fn at(place: &Place) -> Self {
         static ALL: Mutex<BTreeMap<PathBuf, Weak<Shared>>> = Mutex::new(BTreeMap::new());
         let Place::Directory { path } = place else { return Self::default() };
@@ -69,7 +73,8 @@ impl Turns {
         })))
     }
 
-    /// Makes a call to a file or folder in its turn, which lasts until it has ended, whether that is waited for or not.
+    /// Runs `call` on a file or folder once it has a turn. It holds the turn until it finishes, even if the caller
+    /// gives up.
     pub(crate) fn call<T: Send + 'static>(
         &self,
         name: Name,
@@ -79,12 +84,12 @@ impl Turns {
         Box::pin(async move {
             let first = Box::pin(in_use(&shared.firsts, name, || Semaphore::new(1)).acquire_owned());
             let repeat = Box::pin(shared.repeats.clone().acquire_owned());
-            // The first where both are to be had.
+            // Prefers `first` if both permits are available.
             let right = select(first, repeat).await.factor_first().0;
             let turn = shared.turns.clone().acquire_owned().await;
             let task = tokio::spawn(async move {
                 let ended = call.await;
-                // Only now: whoever opens the place anew is to find what this call has taken.
+                // Drop these only now, so that a reopened location still sees the permits that this call holds.
                 drop((turn, right, shared));
                 ended
             });
@@ -92,8 +97,8 @@ impl Turns {
         })
     }
 
-    /// Takes a turn for each part of a list, and none in between: whoever reads it makes other calls meanwhile. Each part has a
-    /// time limit, and the whole has none: it may have millions of objects.
+    /// Takes a turn for each batch of a listing and holds none in between, because the reader makes other calls
+    /// meanwhile. Each batch has a timeout. The whole listing has none: it may have millions of objects.
     pub(crate) fn list(&self, folder: Name, parts: Parts) -> Objects {
         let turns = self.clone();
         let parts = try_unfold(parts, move |parts| {

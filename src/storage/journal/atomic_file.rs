@@ -1,4 +1,4 @@
-//! Small files that are replaced as a whole: after a power loss there is the old one or the new one.
+//! Replaces small files atomically: a power loss leaves either the old file or the new one.
 
 use std::{
     io,
@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::{Disk, DiskFile};
 
-/// Puts a file with these bytes in the place of what was there. When it returns, the new one is durable.
+/// Replaces the file at `path` with `bytes`. The new file is durable when this returns.
 ///
 /// # Errors
 ///
@@ -21,14 +21,14 @@ pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replacement.finish()
 }
 
-/// A file that takes the place of another once it is whole.
+/// A file that replaces another once it is complete.
 ///
-/// One at a time for a path: the bytes go to `<path>.tmp` first, which is removed where this is dropped before it is finished:
-/// on a full disk others need that space. A name that ends so may be left behind by a crash, means nothing, and is overwritten
-/// the next time.
+/// Use only one per path at a time: the bytes go to `<path>.tmp` first. Dropping an unfinished replacement removes that
+/// file, because others need the space on a full disk. A crash may leave the file behind; it is ignored, and
+/// overwritten the next time.
 ///
-/// Its errors are the disk's own. The old file is still there, or the new one is; an error of a sync is fatal to the
-/// process, as everywhere.
+/// Errors come from the disk, and leave either the old file or the new one. A failed sync is fatal to the process, as
+/// everywhere.
 #[derive(Debug)]
 pub struct Replacement<'a> {
     disk: &'a dyn Disk,
@@ -39,11 +39,11 @@ pub struct Replacement<'a> {
 }
 
 impl<'a> Replacement<'a> {
-    /// Begins an empty file.
+    /// Creates the empty temporary file.
     ///
     /// # Errors
     ///
-    /// The disk's own.
+    /// The disk's error.
     pub fn begin(disk: &'a dyn Disk, path: &'a Path) -> io::Result<Self> {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".tmp");
@@ -58,14 +58,14 @@ impl<'a> Replacement<'a> {
         &self.file
     }
 
-    /// Puts it in the place of the other. When this returns, it is durable.
+    /// Replaces the old file. The new one is durable when this returns.
     ///
     /// # Errors
     ///
-    /// The disk's own.
+    /// The disk's error.
     pub fn finish(mut self) -> io::Result<()> {
         let directory = self.path.parent().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        // Before the rename: else the new name could outlive a power loss and its content not.
+        // Sync before the rename, or the new name could survive a power loss without its content.
         self.file.sync_data()?;
         self.disk.rename(&self.temporary, self.path)?;
         self.has_its_place = true;
@@ -76,17 +76,17 @@ impl<'a> Replacement<'a> {
 impl Drop for Replacement<'_> {
     fn drop(&mut self) {
         if !self.has_its_place {
-            // Where that fails too, it is overwritten the next time.
+            // If this fails too, the next replacement overwrites the file.
             let _ = self.disk.remove(&self.temporary);
         }
     }
 }
 
-/// All bytes of a file.
+/// Reads a whole file.
 ///
 /// # Errors
 ///
-/// The disk's own; [`io::ErrorKind::NotFound`] where there is no such file.
+/// The disk's error; [`io::ErrorKind::NotFound`] if the file does not exist.
 pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Bytes> {
     let file = disk.open(path)?;
     let length = usize::try_from(file.length()?).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;

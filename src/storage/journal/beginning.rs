@@ -1,16 +1,16 @@
-//! Where a journal begins: the name of an empty file says which is the oldest segment that must be there.
+//! The journal's start marker: an empty file whose name gives the oldest segment that must exist.
 //!
-//! It may name a later segment than the oldest, or be missing: then less is found. It must never name one that the journal
-//! has removed. Why it is made so: `docs/decisions/0034-where-a-journal-begins.md`.
+//! The marker may be missing or name a later segment than the oldest; fewer lost segments are detected then. It must
+//! never name a segment that the journal has removed. Rationale: `docs/decisions/0034-where-a-journal-begins.md`.
 
 use std::{io, path::Path};
 
 use crate::{Disk, index::remove_file, layout};
 
-/// Notes that the journal begins with the segment `first`, in place of what was noted `before`. The directory is to be synced
-/// before an earlier segment is removed.
+/// Marks segment `first` as the start of the journal, replacing the markers in `before`. The caller must sync the
+/// directory before it removes an earlier segment.
 ///
-/// Needs no room: where the new file cannot be made, nothing says where the journal begins until the next one is.
+/// Works on a full disk: if the marker cannot be created, the journal has none until the next one is created.
 pub(crate) fn note(disk: &dyn Disk, directory: &Path, before: &[u64], first: u64) -> io::Result<()> {
     if !before.contains(&first)
         && let Err(error) = disk.create(&layout::beginning_path(directory, first))

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use crate::Position;
 
-/// Records that are found dead while a journal is opened, until there is one to be told:
-/// [`Journal::release_found`](crate::Journal::release_found). They are only counted, by segment: there may be hundreds of
-/// millions, and where all of them lie does not fit into memory.
+/// Collects the records that recovery finds dead, until there is a journal to call
+/// [`Journal::release_found`](crate::Journal::release_found) on. Keeps only counts per segment: there may be hundreds
+/// of millions, and their positions would not fit into memory.
 #[derive(Debug, Default)]
 pub struct FoundDead {
     pub(crate) segments: BTreeMap<u64, Count>,
 }
 
-/// Records of one segment, and their bytes with their heads.
+/// A number of records in one segment, and their size including headers.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) records: u64,

@@ -1,4 +1,4 @@
-//! What can go wrong, for each of opening, appending and reading.
+//! The errors of opening, appending and reading.
 
 use std::{
     io,
@@ -9,13 +9,13 @@ use std::{
 /// Why a journal could not be opened. Nothing was changed on disk by then.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process, or another journal of this one, has the directory.
+    /// Another process, or another journal in this process, has locked the directory.
     #[error("the journal in {} is in use by another process; stop that one first", directory.display())]
     Locked {
         /// The directory.
         directory: PathBuf,
     },
-    /// The disk refused.
+    /// A disk operation failed.
     #[error("cannot {action} {}", path.display())]
     Disk {
         /// What was tried: "read", "list" and so on.
@@ -26,7 +26,7 @@ pub enum OpenError {
         #[source]
         source: io::Error,
     },
-    /// Something that was on disk once is not what was written. What is to be done is for the owner to say.
+    /// Data that was once durable is corrupt. The owner decides what to do.
     #[error(
         "segment {segment} of the journal is damaged at byte {offset} of {}: checksum {found:08x} where {expected:08x} \
          was written",
@@ -44,7 +44,7 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// A segment's file is not as long as it was made.
+    /// A segment's file was truncated.
     #[error(
         "segment {segment} of the journal was cut: {} has {found} bytes of {expected}",
         path.display()
@@ -59,7 +59,7 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// A segment is not there that the journal begins with, or that lies between two others.
+    /// The journal's first segment, or one between two others, is missing.
     #[error(
         "segment {segment} of the journal is missing: there is no {}, though the journal has not removed it",
         path.display()
@@ -84,7 +84,8 @@ pub enum OpenError {
         /// The one that this code reads.
         supported: u32,
     },
-    /// An index says something else than its segment. Opening does not believe it, and needs none; only looking says it.
+    /// An index disagrees with its segment. Only verification reports this: opening ignores such an index, and does not
+    /// need one.
     #[error(
         "the index of segment {segment} of the journal is not what that segment says, from byte {offset} of {} on; a broker \
          that is started goes through the segment instead, and writes the index anew",
@@ -98,21 +99,21 @@ pub enum OpenError {
         /// The index's file.
         path: PathBuf,
     },
-    /// The journal's owner would not take one of its records.
+    /// The journal's owner rejected one of its records.
     #[error("the record at byte {offset} of segment {segment} of the journal cannot be used")]
     Refused {
         /// The segment's number.
         segment: u64,
         /// Where in the segment the record begins.
         offset: u64,
-        /// What the owner said.
+        /// The owner's error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
 impl OpenError {
-    /// Where the disk no longer has what was written, if that is why: the file, and where in it.
+    /// Returns the file and offset of the damage, if the error means that data on disk is lost or corrupt.
     #[must_use]
     pub fn damage(&self) -> Option<(&Path, u64)> {
         match self {
@@ -130,15 +131,15 @@ pub enum AppendError {
     /// A payload does not fit in a segment. Nothing was done.
     #[error("a record of {bytes} bytes does not fit in a segment of the journal; at most {limit} bytes do")]
     TooLarge {
-        /// The payload's bytes.
+        /// The payload's size.
         bytes: u64,
-        /// The most that there may be.
+        /// The maximum payload size.
         limit: u64,
     },
-    /// The disk lost something, or may have: what was not acknowledged by now never will be. The process must end.
+    /// The disk has or may have lost data, so no more appends will be acknowledged. The process must exit.
     #[error("the journal's disk failed: nothing can be acknowledged any more, and the process must end")]
     Poisoned {
-        /// What the disk said.
+        /// The disk's error.
         #[source]
         source: Arc<io::Error>,
     },
@@ -156,7 +157,7 @@ pub enum ReadError {
         /// The segment's number.
         segment: u64,
     },
-    /// What is on disk is not what was written.
+    /// The data on disk is corrupt.
     #[error(
         "segment {segment} of the journal is damaged at byte {offset} of {}: checksum {found:08x} where {expected:08x} was \
          written",
@@ -174,7 +175,7 @@ pub enum ReadError {
         /// The file.
         path: PathBuf,
     },
-    /// The disk refused.
+    /// A disk operation failed.
     #[error("cannot read segment {segment} of the journal at byte {offset}")]
     Disk {
         /// The segment's number.
@@ -188,7 +189,7 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// What going through a segment found.
+    /// Converts an error from scanning `segment`.
     pub(crate) fn of_segment(segment: u64, error: OpenError) -> Self {
         match error {
             OpenError::Damaged { offset, expected, found, path, .. } => {

@@ -12,16 +12,16 @@
 //!                   follows it
 //! ```
 //!
-//! A record's checksum covers the place it was written for: what a recycled file held before is never taken for a record.
-//! Clients choose much of what a file holds, and can guess segment and offset: so each segment has a secret, a number that
-//! nobody learns, of which a part is in each header, and the rest in its checksum.
+//! A record's checksum covers its position, so the old contents of a recycled file are never mistaken for a record.
+//! Clients choose much of a file's contents and can guess segment and offset, so each segment also has a secret number
+//! that is never disclosed. Part of it is stored in each record header, and the rest goes into the header's checksum.
 //!
-//! `batch` is the offset at which the record's batch begins. The batch before was on disk by then, so a valid record
-//! proves that everything before its batch was whole once. That tells a tail that was torn by a power loss, in whatever
-//! order its pages were written, from damage to what was acknowledged.
+//! `batch` is the offset at which the record's batch begins. The previous batch was durable by then, so a valid record
+//! proves that everything before its batch was once intact. This distinguishes a tail torn by a power loss, whatever
+//! the order of its page writes, from corruption of acknowledged records.
 //!
-//! A mark is a record without payload at the tail that only gives that proof for the last batch, while nothing follows
-//! it. The next record is written over it.
+//! A mark is a record without payload at the tail. Its only purpose is to give that proof for the last batch, until the
+//! next record overwrites it.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
@@ -46,27 +46,27 @@ const MAGIC: [u8; 8] = *b"FerryMQJ";
 const SEGMENT_HEADER: usize = SEGMENT_HEADER_BYTES as usize;
 const RECORD_HEADER: usize = 36;
 
-/// A checksum that is not what was written.
+/// A checksum mismatch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Mismatch {
     pub(crate) expected: u32,
     pub(crate) found: u32,
 }
 
-/// What a segment begins with.
+/// The header of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) version: u32,
     pub(crate) segment: u64,
-    /// Bytes of the file. A shorter one was cut.
+    /// The file's size in bytes. A shorter file was truncated.
     pub(crate) capacity: u64,
-    /// Where the records of the segment before end.
+    /// The end offset of the previous segment's records.
     pub(crate) previous_end: u64,
-    /// What its records are sealed with.
+    /// The secret that seals its records.
     pub(crate) secret: u64,
 }
 
-/// What the records of one segment are written with, and are read with or not at all.
+/// The per-segment value that records are written with. They can be read only with the same seal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Seal {
     /// Covered by the checksums of headers.
@@ -83,9 +83,9 @@ impl Seal {
 }
 
 impl SegmentHeader {
-    /// That of a new segment.
+    /// Returns the header for a new segment.
     pub(crate) fn new(segment: u64, capacity: u64, previous_end: u64) -> Self {
-        // The standard library's hashers begin with keys that the operating system drew.
+        // The standard library seeds its hashers with random keys from the operating system.
         let secret = RandomState::new().build_hasher().finish();
         Self { version: VERSION, segment, capacity, previous_end, secret }
     }
@@ -106,7 +106,8 @@ impl SegmentHeader {
         header
     }
 
-    /// The checksum comes before the version, at the same place in every version: damage is not taken for a version.
+    /// The checksum precedes the version, at the same offset in every version, so corruption is not mistaken for
+    /// another version.
     pub(crate) fn decode(header: &[u8; SEGMENT_HEADER]) -> Result<Self, Mismatch> {
         let (magic, mut rest) = header.split_at(MAGIC.len());
         let expected = rest.get_u32_le();
@@ -124,7 +125,7 @@ impl SegmentHeader {
     }
 }
 
-/// What a record begins with.
+/// The header of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordHeader {
     pub(crate) payload_crc: u32,
@@ -164,7 +165,7 @@ impl RecordHeader {
         header
     }
 
-    /// The header at this place, if these bytes were written as one for this place.
+    /// Decodes `header`. Fails unless it was written as a header with the same `seal` and `offset`.
     pub(crate) fn decode(header: &[u8; RECORD_HEADER], seal: Seal, offset: u64) -> Result<Self, Mismatch> {
         let mut rest = &header[..];
         let expected = rest.get_u32_le();
@@ -183,7 +184,7 @@ impl RecordHeader {
         })
     }
 
-    /// These bytes might be a header at this place: cheap to tell, for a search through many places.
+    /// Returns whether the bytes might be a header at `offset`. A cheap filter for a search over many offsets.
     pub(crate) fn is_plausible(header: &[u8; RECORD_HEADER], seal: Seal, offset: u64) -> bool {
         let mut batch = &header[12..16];
         let batch = u64::from(batch.get_u32_le());
@@ -217,7 +218,7 @@ pub(crate) fn payload_crc(payload: &Payload) -> u32 {
     }
 }
 
-/// Bytes that a record with a payload of this length takes, up to where the next one begins.
+/// Returns the size of a record with a payload of `length` bytes, including header and padding.
 #[must_use]
 pub fn record_bytes(length: u32) -> u64 {
     (RECORD_HEADER_BYTES + u64::from(length)).next_multiple_of(ALIGNMENT)

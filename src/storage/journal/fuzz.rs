@@ -1,4 +1,4 @@
-//! Any bytes as the records of segments, for `cargo xtask fuzz`.
+//! Fuzz target for `cargo xtask fuzz`: treats arbitrary bytes as the records of segments.
 
 use std::path::Path;
 
@@ -13,14 +13,14 @@ use crate::{
     segment,
 };
 
-/// The most segments: each costs a file, and may be made of one byte.
+/// The maximum number of segments. Each costs a file, and one byte of input is enough to create one.
 const MOST_SEGMENTS: usize = 8;
-/// Of all segments: nobody has to guess it here.
+/// The secret of all segments. The fuzzer does not have to guess it.
 const SECRET: u64 = 0x1234_5678_9ABC_DEF0;
 /// A record of this kind keeps the checksums that the input has for it, which are wrong.
 const DAMAGED: u8 = u8::MAX;
 
-/// What opening told of a record.
+/// A record as recovery reported it.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
     stream: u64,
@@ -30,10 +30,11 @@ struct Told {
     front: Vec<u8>,
 }
 
-/// Opens a journal that is made of these segments, in an empty directory. The first byte of each is by how much it is wrong
-/// about the end of the one before; records follow, which get the checksums that they would have.
+/// Writes `segments` to an empty directory and opens them as a journal. The first byte of each is added to the previous
+/// segment's end offset in its header. The other bytes are records, which get valid checksums.
 ///
-/// Panics where a record that opening told of cannot be read, or where opening it again, by its indexes now, gives something else.
+/// Panics if a recovered record cannot be read, or if a second recovery, which uses the indexes, has a different
+/// result.
 pub fn recover(disk: &dyn Disk, directory: &Path, segments: &[&[u8]]) {
     let mut end = 0;
     for (number, input) in (1..).zip(segments.iter().take(MOST_SEGMENTS)) {
@@ -61,7 +62,7 @@ pub fn recover(disk: &dyn Disk, directory: &Path, segments: &[&[u8]]) {
     assert_eq!(ends(&recovered_again), ends(&recovered));
 }
 
-/// Segments to begin with: two batches, and one that follows and was torn.
+/// Returns the seed input: a segment with two batches, followed by one with a torn tail.
 #[must_use]
 pub fn segments() -> Vec<Vec<u8>> {
     const SECOND: u32 = 64 + 44;
@@ -78,7 +79,7 @@ pub fn segments() -> Vec<Vec<u8>> {
     vec![sealed.concat(), last.concat()]
 }
 
-/// Makes a segment, and gives where its records end.
+/// Creates a segment. Returns the offset at which its records end.
 fn make(disk: &dyn Disk, directory: &Path, segment: u64, input: &[u8], previous_end: u64) -> u64 {
     let (wrong_by, records) = input.split_first().map_or((0, input), |(first, rest)| (*first, rest));
     let mut bytes = vec![0; SEGMENT_HEADER_BYTES as usize];
@@ -94,14 +95,14 @@ fn make(disk: &dyn Disk, directory: &Path, segment: u64, input: &[u8], previous_
     end
 }
 
-/// Gives records their checksums, and gives where those end that can be read one after the other.
+/// Fills in the records' checksums. Returns the end offset of the records that can be read in sequence.
 fn seal(segment: &mut [u8], seal: Seal) -> u64 {
     let (mut offset, mut end) = (SEGMENT_HEADER_BYTES, None);
     while let Some((header, rest)) = segment
         .get_mut(offset as usize..)
         .and_then(|rest| rest.split_first_chunk_mut::<{ RECORD_HEADER_BYTES as usize }>())
     {
-        // Behind both checksums.
+        // Skip both checksums.
         let mut fields = &header[8..];
         let (length, batch) = (fields.get_u32_le(), fields.get_u32_le());
         let (stream, sequence) = (fields.get_u64_le(), fields.get_u64_le());

@@ -10,8 +10,8 @@
 //! head      length 4 | kind 1 | stream 8 | sequence 8 | the first 32 bytes of the payload, or all of it
 //! ```
 //!
-//! An index says nothing that its segment does not say, and is never believed where anything differs: then the segment
-//! is gone through, and the index is written anew: a bit that flips in an index costs the time of reading one segment.
+//! An index only repeats what is in its segment, and is not trusted after any mismatch: the segment is then scanned and
+//! the index rewritten. A flipped bit in an index thus costs the time to read one segment.
 
 use std::{io, path::Path};
 
@@ -29,17 +29,17 @@ use crate::{
 const MAGIC: [u8; 8] = *b"FerryMQX";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 64;
-/// Where the part of the header begins that the checksum covers.
+/// The header offset from which the checksum applies.
 const COVERED_FROM: usize = MAGIC.len() + 4;
-/// Bytes of the fields from there to the zeros.
+/// The size of the fields between `COVERED_FROM` and the zero padding.
 const FIELD_BYTES: usize = 40;
-/// Bytes of a head before the front.
+/// The size of a head without its payload prefix.
 const HEAD_BYTES: usize = 21;
-/// An index is held in memory as a whole; a segment that would need a larger one is gone through instead. Segments of the
-/// usual size never do.
+/// The maximum size of an index, which is loaded into memory whole. A segment that would need a larger one is scanned
+/// instead. Segments of the usual size never do.
 const MAX_BYTES: usize = 64 << 20;
 
-/// A whole index of one segment.
+/// An intact index of one segment.
 #[derive(Debug)]
 pub(crate) struct Index {
     /// The heads as they are in the file.
@@ -54,10 +54,10 @@ pub(crate) enum Unusable {
     /// The process ended before it was written.
     #[error("there is none")]
     Missing,
-    /// Something in it is not what was written.
+    /// The index is corrupt.
     #[error("its checksum is {found:08x} where {expected:08x} was written")]
     Damaged { expected: u32, found: u32 },
-    /// It is whole, and of another segment, or of this one in another life.
+    /// The index is intact, but belongs to another segment, possibly an earlier one with the same number.
     #[error("it is of another segment")]
     Foreign,
     /// Written by a version of this program that writes another format.
@@ -69,7 +69,7 @@ pub(crate) enum Unusable {
 }
 
 impl Index {
-    /// The index of a segment whose records end there.
+    /// Reads the index of `segment`, whose records end at `end`.
     pub(crate) fn read(disk: &dyn Disk, directory: &Path, segment: &SegmentFile, end: u64) -> Result<Self, Unusable> {
         let mut bytes = file(disk, directory, segment.number)?;
         let header = Header::take(&mut bytes)?;
@@ -79,14 +79,14 @@ impl Index {
         }
         let index = Self { heads: bytes, records, end };
         let last_offset = index.check()?;
-        // The one that was written for what lies there now, and not for a segment of this number in another life.
+        // Check that the index belongs to the current contents, not to an earlier segment with the same number.
         let mut of_last = [0; RECORD_HEADER_BYTES as usize];
         segment.file.read_at(&mut of_last, last_offset).map_err(Unusable::Disk)?;
         let is_there = RecordHeader::decode(&of_last, segment.seal, last_offset).is_ok();
         if is_there && of_last.starts_with(&last.to_le_bytes()) { Ok(index) } else { Err(Unusable::Foreign) }
     }
 
-    /// Tells of every record.
+    /// Calls `visit` for every record.
     pub(crate) fn visit(&self, segment: u64, visit: &mut Visit<'_>) -> Result<Contents, OpenError> {
         for head in self.heads(segment) {
             let offset = head.position.offset;
@@ -95,8 +95,8 @@ impl Index {
         Ok(Contents { end: self.end, records: self.records, indexed: true, ..Contents::NOTHING })
     }
 
-    /// The heads lead to the segment's end, and there are as many as there should be. Returns where the last one's record
-    /// begins.
+    /// Checks that the heads add up to the segment's end offset and record count. Returns the offset of the last
+    /// record.
     fn check(&self) -> Result<u64, Unusable> {
         let (mut bytes, mut records, mut offset, mut last) = (0, 0, SEGMENT_HEADER_BYTES, SEGMENT_HEADER_BYTES);
         for head in self.heads(0) {
@@ -153,7 +153,7 @@ impl Builder {
         }
     }
 
-    /// The bytes of the index; none for a segment without records, and where they would be too many.
+    /// Returns the encoded index, or `None` if the segment has no records or the index would be too large.
     pub(crate) fn finish(mut self, segment: &SegmentFile, end: u64) -> io::Result<Option<Vec<u8>>> {
         let Some(last) = self.last.filter(|_| self.bytes.len() <= MAX_BYTES) else { return Ok(None) };
         let mut of_last = [0; 4];
@@ -165,7 +165,7 @@ impl Builder {
     }
 }
 
-/// The bytes of the index of a segment whose records end there, from all of the segment.
+/// Scans `segment`, whose records end at `end`, and returns its encoded index.
 pub(crate) fn build(segment: &SegmentFile, end: u64) -> Result<Option<Vec<u8>>, OpenError> {
     let mut builder = Builder::new();
     segment.visit_sealed(end, &mut |head| {
@@ -180,7 +180,7 @@ pub(crate) fn write(disk: &dyn Disk, directory: &Path, segment: u64, bytes: &[u8
     atomic_file::replace(disk, &layout::index_path(directory, segment), bytes)
 }
 
-/// Removes the index of a segment, where there is one.
+/// Removes the index of a segment, if there is one.
 pub(crate) fn remove(disk: &dyn Disk, directory: &Path, segment: u64) -> io::Result<()> {
     remove_file(disk, &layout::index_path(directory, segment))
 }
@@ -190,7 +190,7 @@ pub(crate) fn remove_unfinished(disk: &dyn Disk, directory: &Path, segment: u64)
     remove_file(disk, &layout::unfinished_index_path(directory, segment))
 }
 
-/// Removes a file, where it is there.
+/// Removes a file, if it exists.
 pub(crate) fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -198,11 +198,11 @@ pub(crate) fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// All bytes of a segment's index.
+/// Reads a segment's whole index file.
 pub(crate) fn file(disk: &dyn Disk, directory: &Path, segment: u64) -> Result<Bytes, Unusable> {
     let path = layout::index_path(directory, segment);
     let file = disk.open(&path).map_err(Unusable::of)?;
-    // Bounded before anything of that size is allocated.
+    // Check the size before allocating.
     if file.length().map_err(Unusable::of)? > MAX_BYTES as u64 {
         return Err(Unusable::Foreign);
     }
@@ -214,7 +214,7 @@ impl Unusable {
         if error.kind() == io::ErrorKind::NotFound { Self::Missing } else { Self::Disk(error) }
     }
 
-    /// Says why a segment is gone through.
+    /// Logs why the segment has to be scanned.
     pub(crate) fn log(&self, segment: u64) {
         if matches!(self, Self::Missing) {
             tracing::debug!(segment, "a segment of the journal has no index yet, and is gone through");
@@ -225,7 +225,7 @@ impl Unusable {
     }
 }
 
-/// What an index begins with.
+/// The header of an index file.
 #[derive(Debug, Clone, Copy)]
 struct Header {
     segment: u64,
@@ -236,7 +236,7 @@ struct Header {
 }
 
 impl Header {
-    /// Takes it off a whole index.
+    /// Validates the whole index in `bytes` and consumes its header.
     fn take(bytes: &mut Bytes) -> Result<Self, Unusable> {
         if bytes.len() < HEADER_BYTES || !bytes.starts_with(&MAGIC) {
             return Err(Unusable::Damaged { expected: 0, found: 0 });
@@ -262,7 +262,7 @@ impl Header {
         Ok(header)
     }
 
-    /// Puts it before the heads, where there is room for it.
+    /// Writes the header and checksum into the space reserved before the heads.
     fn seal(&self, index: &mut [u8]) {
         let Some((mut fields, _)) =
             index.get_mut(COVERED_FROM..).and_then(|rest| rest.split_at_mut_checked(FIELD_BYTES))

@@ -1,4 +1,4 @@
-//! The journal, as its owners see it.
+//! The journal's public interface.
 
 use std::{
     io,
@@ -31,28 +31,28 @@ use crate::{
 /// The number of the first segment of a new journal.
 pub(crate) const FIRST_SEGMENT: u64 = 1;
 
-/// One append-only journal, shared by all streams of a node. Cheap to clone; closed when the last clone goes.
+/// One append-only journal, shared by all streams of a node. Cheap to clone; closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Journal {
     handle: Arc<Handle>,
 }
 
-/// How a segment is used.
+/// The space usage of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentUse {
     /// Its number.
     pub segment: u64,
     /// Bytes that its file takes on disk.
     pub capacity: u64,
-    /// Bytes of all records on disk in it, live or not.
+    /// Bytes of all its durable records, live or not.
     pub bytes: u64,
-    /// Bytes of those that were not released.
+    /// Bytes of its unreleased records.
     pub live_bytes: u64,
-    /// How many were not released.
+    /// The number of its unreleased records.
     pub live_records: u64,
 }
 
-/// For as long as this is there, its journal is short of space: see [`Journal::want_room`].
+/// A guard that makes its journal report a shortage of space: see [`Journal::want_room`].
 #[derive(Debug)]
 #[must_use]
 pub struct RoomWanted(Arc<AtomicUsize>);
@@ -63,7 +63,7 @@ impl Drop for RoomWanted {
     }
 }
 
-/// Told of damage.
+/// The callback for detected corruption.
 type OnDamage = Box<dyn Fn(&ReadError) + Send + Sync>;
 
 /// What the journal and its threads share.
@@ -78,7 +78,7 @@ pub(crate) struct Shared {
     work: Condvar,
     on_damage: OnceLock<OnDamage>,
     hand: Option<Arc<dyn Hand>>,
-    /// Owners that wait for room on the disk.
+    /// The number of owners that wait for disk space.
     wanting_room: Arc<AtomicUsize>,
 }
 
@@ -87,12 +87,12 @@ struct Handle {
     workers: Mutex<Option<Workers>>,
 }
 
-/// Who does the work.
+/// Runs the journal's background work.
 enum Workers {
     Threads {
         writer: JoinHandle<()>,
         spares: JoinHandle<()>,
-        /// Given back when both have ended, but for [`Journal::keep_locked`].
+        /// Released when both threads have ended, unless [`Journal::keep_locked`] was called.
         lock: Arc<DiskLock>,
     },
     Hand {
@@ -102,15 +102,15 @@ enum Workers {
 }
 
 impl Journal {
-    /// Opens the journal in a directory, which is made where it is missing, and tells `visit` the head of every record, in
-    /// the order in which they were appended. Each counts as live until it is released. All of them are on disk by the time
-    /// this returns, also those whose append was never acknowledged.
+    /// Opens the journal in `directory`, which is created if missing, and calls `visit` with the head of every record,
+    /// in append order. Each record is live until it is released. All of them are durable when this returns, even those
+    /// whose append was never acknowledged.
     ///
-    /// A batch that was torn by a crash is cut off. Blocks; to be called where that is allowed.
+    /// Truncates a batch that a crash has torn. Blocks, so call it only where blocking is allowed.
     ///
     /// # Errors
     ///
-    /// Every other damage is an error: see [`OpenError`]. A directory that cannot be read is never an empty one.
+    /// Any other damage is an error: see [`OpenError`]. An unreadable directory is never treated as empty.
     pub fn open(
         disk: Arc<dyn Disk>,
         directory: &Path,
@@ -155,19 +155,18 @@ impl Journal {
         Ok(Self { handle: Arc::new(Handle { shared, workers: Mutex::new(Some(workers)) }) })
     }
 
-    /// Appends records, one behind the other, and gives their positions at once. Positions rise in the order of the
-    /// calls.
+    /// Appends `records` consecutively and returns their positions immediately. Positions increase in call order.
     ///
-    /// `done` is told when they are on disk, or that they never will be, on the writer's thread and in the order of the
-    /// calls: it must be quick, and must not block. It is not told where this returns an error. Without records it is
-    /// told when everything appended before is on disk.
+    /// `done` is called once the records are durable or have failed permanently. It runs on the writer's thread, in
+    /// call order, so it must be quick and must not block. It is not called if this returns an error. If `records` is
+    /// empty, it is called once all earlier appends are durable.
     ///
     /// Never blocks on the disk.
     ///
     /// # Errors
     ///
-    /// What was not done at all. Where the disk is slow or full, nothing fails: what was appended waits, in memory. How much that
-    /// may be is for those to bound who append.
+    /// An error means that nothing was appended. A slow or full disk is not an error: the records wait in memory, and
+    /// callers must limit how much waits.
     pub fn append(
         &self,
         records: Vec<Record>,
@@ -180,7 +179,7 @@ impl Journal {
             let bytes = record.payload.len() as u64;
             let length = u32::try_from(bytes).ok().filter(|_| bytes <= limit);
             let length = length.ok_or(AppendError::TooLarge { bytes, limit })?;
-            // Checksums are computed here, by as many threads as append, and before the lock.
+            // Compute checksums on the appending threads, before taking the lock.
             let payload_crc = payload_crc(&record.payload);
             entries.push(Entry { position: Position { segment: 0, offset: 0, length }, payload_crc, record });
         }
@@ -188,25 +187,25 @@ impl Journal {
         let was_idle = state.is_idle();
         let positions = state.admit(entries, Box::new(done))?;
         drop(state);
-        // A writer that has something waiting already looks again by itself.
+        // If appends were already queued, the writer checks again without a wake-up.
         if was_idle {
             shared.wake();
         }
         Ok(positions)
     }
 
-    /// The payload of a record, whether it is on disk yet or not. Blocks for a read of the disk where it is.
+    /// Returns the payload of a record, durable or not. Blocks on a disk read if the record is durable.
     ///
     /// # Errors
     ///
-    /// [`ReadError::Gone`] where the segment was deleted, [`ReadError::Damaged`] where the bytes are not those that were
-    /// written, [`ReadError::Disk`] where the disk refuses, or the record's append failed.
+    /// [`ReadError::Gone`] if the segment was deleted, [`ReadError::Damaged`] if the record is corrupt,
+    /// [`ReadError::Disk`] if the read fails or the record's append failed.
     pub fn read(&self, position: Position) -> Result<Bytes, ReadError> {
         self.payload(position).map_err(|error| self.handle.shared.damaged(error))
     }
 
-    /// As [`Journal::read`], but only the caller hears of damage, and not who asked for that by [`Journal::on_damage`]; nor
-    /// does a [`WatchedDisk`](crate::WatchedDisk) note it. For scrubbing, which nobody waits for.
+    /// Like [`Journal::read`], but reports damage only to the caller, not to the [`Journal::on_damage`] callback, and a
+    /// [`WatchedDisk`](crate::WatchedDisk) does not track the read. Used for scrubbing, which nobody waits for.
     ///
     /// # Errors
     ///
@@ -225,7 +224,7 @@ impl Journal {
                 return Ok(payload.into_bytes());
             }
             let found = state.segment(segment).ok_or(ReadError::Gone { segment })?;
-            // Whatever lies there would be taken for damage.
+            // The bytes at this position would be mistaken for corruption.
             if state.is_void(position) {
                 let source = io::Error::other("the journal ended before this record was on disk");
                 return Err(ReadError::Disk { segment, offset, source });
@@ -250,29 +249,29 @@ impl Journal {
         })
     }
 
-    /// From now on `tell` is told of damage that is found in a segment, before whoever found it is: an owner must end then,
-    /// and not serve from what is left. Only the first call counts.
+    /// Registers `tell` to be called when a segment is found corrupt, before the reader gets the error. The owner must
+    /// then stop rather than serve the remaining data. Only the first registration takes effect.
     ///
-    /// Called on the thread that read.
+    /// `tell` runs on the reading thread.
     pub fn on_damage(&self, tell: impl Fn(&ReadError) + Send + Sync + 'static) {
-        // Only the first: what an earlier caller relies on stays.
+        // Keep the first callback: its caller relies on it.
         let _ = self.handle.shared.on_damage.set(Box::new(tell));
     }
 
-    /// Says that a record is dead: once for each, and never for one whose append failed. A segment is deleted when
-    /// neither it nor any before it has a live record.
+    /// Marks a record as dead. Call this once per record, and never if its append failed. A segment is deleted when
+    /// neither it nor any earlier segment has a live record.
     ///
-    /// What a record is replaced by, or done with by, may not be on disk yet: see [`Journal::release_after`].
+    /// The record that replaces or obsoletes it may not be durable yet: see [`Journal::release_after`].
     pub fn release(&self, position: Position) {
         self.release_all([position]);
     }
 
-    /// Says that these records are dead; see [`Journal::release`].
+    /// Marks the records at `positions` as dead; see [`Journal::release`].
     pub fn release_all(&self, positions: impl IntoIterator<Item = Position>) {
         self.release_each(positions.into_iter().map(|position| (position, position)));
     }
 
-    /// Says that these records are dead, all of which [`Journal::open`] has told of; see [`Journal::release`].
+    /// Marks records as dead that [`Journal::open`] has reported; see [`Journal::release`].
     pub fn release_found(&self, dead: FoundDead) {
         let shared = &self.handle.shared;
         let mut state = shared.lock();
@@ -281,13 +280,13 @@ impl Journal {
         shared.clear_dead();
     }
 
-    /// Says that these records are dead as soon as that one is on disk, which takes their place, or says that they mean
-    /// nothing any more. Whenever the process is killed, the next one finds it or them.
+    /// Marks the records at `positions` as dead once the record `by`, which replaces or obsoletes them, is durable.
+    /// After a crash at any point, recovery finds either `by` or them.
     pub fn release_after(&self, by: Position, positions: impl IntoIterator<Item = Position>) {
         self.release_each(positions.into_iter().map(|position| (position, by)));
     }
 
-    /// Says that the first record of each pair is dead as soon as the second is on disk, which may be the same one; see
+    /// Marks the first record of each pair as dead once the second is durable. Both may be the same record. See
     /// [`Journal::release_after`].
     pub fn release_each(&self, dead: impl IntoIterator<Item = (Position, Position)>) {
         let shared = &self.handle.shared;
@@ -297,14 +296,13 @@ impl Journal {
         shared.clear_dead();
     }
 
-    /// Writes the indexes of segments that were sealed and have none, so that opening reads these and not the segments.
-    /// To be called every few seconds, where blocking is allowed: it reads those segments once, and so proves that what
-    /// was written is there. A segment that is dead by then is left out.
+    /// Writes the missing indexes of sealed segments, so that opening can read them instead of the segments. Call this
+    /// every few seconds, where blocking is allowed. It reads each of those segments once, which also verifies it, and
+    /// skips those that are already dead.
     ///
     /// # Errors
     ///
-    /// [`ReadError`] where a segment is not what was written. An index that cannot be written is none: opening then takes
-    /// longer.
+    /// [`ReadError`] if a segment is corrupt. Failing to write an index is not an error: opening just takes longer.
     pub fn write_indexes(&self) -> Result<(), ReadError> {
         let shared = &self.handle.shared;
         loop {
@@ -319,7 +317,7 @@ impl Journal {
             let Some(bytes) = built? else { continue };
             let (disk, directory) = (&*shared.disk, &shared.directory);
             let mut written = index::write(disk, directory, segment, &bytes);
-            // Removed by who recycled it, before it was there.
+            // If the segment was recycled meanwhile, the removal of its index may have come before this write.
             if shared.lock().segment(segment).is_none() {
                 written = index::remove(disk, directory, segment);
             }
@@ -329,14 +327,14 @@ impl Journal {
         }
     }
 
-    /// How each segment is used, the oldest first. The last one is being appended to.
+    /// Returns the space usage of each segment, oldest first. The last one is being appended to.
     #[must_use]
     pub fn segments(&self) -> Vec<SegmentUse> {
         self.handle.shared.lock().uses()
     }
 
-    /// What it has done since it was opened, and how much it holds. Takes the lock once, for as long as it takes to go
-    /// through the segments.
+    /// Returns the counters since the journal was opened, and its current size. Takes the lock once, to iterate over
+    /// the segments.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let mut statistics = self.handle.shared.counts.read();
@@ -349,79 +347,80 @@ impl Journal {
         statistics
     }
 
-    /// What its writer waits for from the disk just now. Takes no lock.
+    /// Returns the disk operation that the writer is waiting for, if any. Takes no lock.
     #[must_use]
     pub fn disk_wait(&self) -> Option<DiskWait> {
         self.handle.shared.waits.present()
     }
 
-    /// The number of the segment that is being appended to. When it has risen, an owner of few small records that must
-    /// not hold back old segments appends these anew, and releases the old ones.
+    /// Returns the number of the segment that is being appended to. When it increases, an owner of a few small records
+    /// that must not pin old segments appends them again and releases the old copies.
     #[must_use]
     pub fn current_segment(&self) -> u64 {
         self.handle.shared.lock().durable().segment
     }
 
-    /// There is space on disk for two or three more segments, or for fewer, or an owner waits for more than there is. Time to
-    /// take no more messages, while it can still be written down which are done with.
+    /// Returns whether the disk has space for at most two or three more segments, or an owner is waiting for space. The
+    /// broker should then stop accepting messages, while it can still record settlements.
     #[must_use]
     pub fn is_short_of_space(&self) -> bool {
         let shared = &self.handle.shared;
         shared.wanting_room.load(Ordering::Relaxed) > 0 || shared.spares.is_short()
     }
 
-    /// Has the journal say that it is short of space until what this gives is dropped: for an owner that has to write something
-    /// else before it can release records, and finds no room for that.
+    /// Makes the journal report a shortage of space until the returned guard is dropped. For an owner that must write
+    /// something else before it can release records, and has no space to do so.
     pub fn want_room(&self) -> RoomWanted {
         let wanting = self.handle.shared.wanting_room.clone();
         wanting.fetch_add(1, Ordering::Relaxed);
         RoomWanted(wanting)
     }
 
-    /// Bytes that segments to come may take, those that were allocated ahead included; none where the disk does not say.
+    /// Returns the bytes available for future segments, including preallocated ones, or `None` if the disk does not
+    /// report its free space.
     #[must_use]
     pub fn room(&self) -> Option<u64> {
         self.handle.shared.spares.room()
     }
 
-    /// The most bytes of a record's payload: it must fit into one segment.
+    /// Returns the maximum payload size: a record must fit into one segment.
     #[must_use]
     pub fn most_payload_bytes(&self) -> u64 {
         self.handle.shared.options.segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES
     }
 
-    /// The disk says that there is no room for another segment, or says that there is and has refused one. Once this one is full,
-    /// every append waits, also those that would make room.
+    /// Returns whether the disk reports no space for another segment, or has refused one although it reports space.
+    /// Once the current segment is full, all appends wait, even those that would free space.
     #[must_use]
     pub fn is_in_last_segment(&self) -> bool {
         self.room().is_some_and(|room| room < self.handle.shared.options.segment_bytes)
     }
 
-    /// Bytes that records may take, with their heads, before another segment is needed than for those that were appended so far.
-    /// None while these wait for a segment that is not made yet: whatever is appended then waits behind them.
+    /// Returns how many more bytes of records, headers included, fit into the segment of the latest append. Returns 0
+    /// while that segment has not been created yet, because new appends then queue behind those that wait for it.
     #[must_use]
     pub fn left_in_segment(&self) -> u64 {
         self.handle.shared.lock().left_in_segment()
     }
 
-    /// Gives back to the disk what is kept for segments to come, but for the next one: for an owner that has to write something
-    /// else before it can release records. Blocks.
+    /// Frees disk space by removing all spare segments except the next one. For an owner that must write something else
+    /// before it can release records. Blocks.
     pub fn make_room(&self) {
         self.handle.shared.spares.make_room();
     }
 
-    /// The directory is not given back before the process has ended, whatever becomes of this: for an owner that writes beside
-    /// it on threads which may outlast it. Does nothing once it is closed.
+    /// Keeps the directory locked until the process exits, whatever happens to the journal. For an owner that writes
+    /// files beside it on threads that may outlive it. Does nothing if the journal is already closed.
     pub fn keep_locked(&self) {
         let workers = self.handle.workers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Workers::Threads { lock, .. } | Workers::Hand { lock, .. }) = &*workers {
-            // The system gives it back, once no thread is left.
+            // The operating system releases the lock once no thread is left.
             std::mem::forget(Arc::clone(lock));
         }
     }
 
-    /// Takes no more appends, finishes those that wait, and gives the directory back. Blocks. Does nothing the second
-    /// time, nor when called by a `done`, which only stops appends.
+    /// Refuses new appends, finishes the queued ones, and unlocks the directory. Blocks. A second call does nothing,
+    /// and a call from a `done` callback only stops new appends.
     pub fn close(&self) {
         self.handle.close();
     }
@@ -443,9 +442,9 @@ impl Shared {
         self.work.wait(state).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands over the segments in which nothing is live any more.
+    /// Passes dead segments to the segment pool.
     pub(crate) fn clear_dead(&self) {
-        // Handed over under the lock: two that do so at a time must not change the order.
+        // Recycle under the lock, so that concurrent callers cannot reorder the segments.
         let mut state = self.lock();
         let dead = state.take_dead();
         if !dead.is_empty() {
@@ -456,7 +455,7 @@ impl Shared {
         }
     }
 
-    /// Tells of damage.
+    /// Calls the damage callback if `error` means corruption.
     fn damaged(&self, error: ReadError) -> ReadError {
         if let (ReadError::Damaged { .. }, Some(tell)) = (&error, self.on_damage.get()) {
             tell(&error);
@@ -464,7 +463,7 @@ impl Shared {
         error
     }
 
-    /// There is something to write.
+    /// Wakes the writer.
     fn wake(&self) {
         match &self.hand {
             Some(hand) => hand.wake(),
@@ -529,7 +528,7 @@ impl Drop for Handle {
     }
 }
 
-/// Takes the directory for this process.
+/// Locks the directory for this process.
 pub(crate) fn lock(disk: &dyn Disk, directory: &Path) -> Result<DiskLock, OpenError> {
     let path = directory.join(layout::LOCK);
     disk.lock(&path).map_err(|source| match source.kind() {

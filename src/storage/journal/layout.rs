@@ -10,8 +10,8 @@ const INDEX: &str = ".index";
 /// What [`atomic_file`](crate::atomic_file) adds to a name.
 const UNFINISHED: &str = ".tmp";
 const SPARE: &str = "spare-";
-/// The first digit of the name that says where a journal begins. Builds that do not know that name must take it for the index of
-/// a segment that is gone, and remove it: they remove segments without a word.
+/// The first digit of the start marker's name. Builds that do not know the marker must mistake it for the index of a
+/// deleted segment and remove it, because they delete segments without updating it.
 const BEGINNING: &str = "1";
 
 /// What a name in the directory stands for.
@@ -23,16 +23,16 @@ pub(crate) enum Entry {
     Index(u64),
     /// What a crash left of the index of the segment with this number.
     UnfinishedIndex(u64),
-    /// A file to make a segment of; what is in it does not matter.
+    /// A spare file for a future segment. Its contents do not matter.
     Spare(u64),
-    /// Says that the journal begins with the segment of this number, or earlier.
+    /// The start marker: the journal begins with this segment or an earlier one.
     Beginning(u64),
     /// Not the journal's.
     Other,
 }
 
 pub(crate) fn entry(name: &str) -> Entry {
-    // A name that this code would write differently is not one of its own.
+    // Accept a name only if this code would format it exactly the same way.
     if let Some(number) = name.strip_suffix(SEGMENT).and_then(|number| number.parse().ok())
         && segment_name(number) == name
     {

@@ -1,7 +1,7 @@
-//! One journal a node: segments, group commit, recovery.
+//! One journal per node: segments, group commit, recovery.
 //!
 //! Many streams append their records to one journal, and each record is on disk before its append is acknowledged. The
-//! journal carries bytes; what they mean, and which record is live, is known to its owners.
+//! journal stores opaque bytes. Its owners know what they mean and which records are live.
 //!
 //! ```text
 //!   append ──> waiting ──> writer: one write, one fdatasync ──> done, done, done …

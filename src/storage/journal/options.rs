@@ -9,10 +9,10 @@ const MAX_SEGMENT_BYTES: u64 = 2 << 30;
 /// How a journal is set up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
-    /// Bytes of a segment; the default is 64 MiB. A payload must fit in one. Brought within 1 KiB and 2 GiB, and to a
-    /// multiple of 4. Segments that are there keep the size that they have.
+    /// The segment size; the default is 64 MiB. A payload must fit in one segment. Clamped to between 1 KiB and 2 GiB,
+    /// and rounded down to a multiple of 4. Existing segments keep their size.
     pub segment_bytes: u64,
-    /// Bytes that are written and synced in one go, at most; a single call's records may be more. The default is 8 MiB.
+    /// The maximum bytes written and synced as one batch; a single call's records may exceed it. The default is 8 MiB.
     pub max_batch_bytes: u64,
 }
 

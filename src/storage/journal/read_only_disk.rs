@@ -1,4 +1,4 @@
-//! The operating system's disk, only read.
+//! Read-only access to the operating system's disk.
 
 use std::{
     fs::{File, TryLockError},
@@ -10,8 +10,8 @@ use std::{
 
 use crate::{Disk, DiskFile, SystemDisk, disk::DiskLock};
 
-/// The operating system's disk for who only looks: it needs no right to write, and changes nothing. Whatever would change
-/// something is refused with [`io::ErrorKind::ReadOnlyFilesystem`].
+/// The operating system's disk, for inspection. It needs no write permission and changes nothing: every modifying call
+/// fails with [`io::ErrorKind::ReadOnlyFilesystem`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ReadOnlyDisk;
 
@@ -48,7 +48,7 @@ impl Disk for ReadOnlyDisk {
         refuse()
     }
 
-    /// A lock file that is not there is held by nobody, and not made.
+    /// A missing lock file counts as unlocked, and is not created.
     fn lock(&self, path: &Path) -> io::Result<DiskLock> {
         match File::open(path) {
             Ok(file) => match file.try_lock() {

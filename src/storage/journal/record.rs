@@ -1,43 +1,43 @@
-//! What is appended, and where it lies.
+//! Records and their positions.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::format::record_bytes;
 
-/// Bytes of a payload that opening tells at most; see [`RecordHead`].
+/// The maximum length of the payload prefix that opening reports; see [`RecordHead`].
 pub(crate) const FRONT_BYTES: usize = 32;
 
-/// One record: bytes of one stream, with what its owner finds it by. The journal gives no meaning to any of it.
+/// A payload in one stream, with the keys that its owner finds it by. All fields are opaque to the journal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Whose record this is.
     pub stream: u64,
     /// What it is, in the owner's terms.
     pub kind: u8,
-    /// Where it stands in its stream, in the owner's terms; need not be unique.
+    /// The sequence number in the stream, as defined by the owner. Need not be unique.
     pub sequence: u64,
     /// The bytes.
     pub payload: Payload,
 }
 
-/// What opening tells of a record: all of it but the most of its payload, which [`Journal::read`](crate::Journal::read)
-/// gives.
+/// A record as opening reports it, with only a prefix of its payload. [`Journal::read`](crate::Journal::read) returns
+/// the full payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordHead<'a> {
     /// Whose record this is.
     pub stream: u64,
     /// What it is, in the owner's terms.
     pub kind: u8,
-    /// Where it stands in its stream, in the owner's terms.
+    /// The sequence number in the stream, as defined by the owner.
     pub sequence: u64,
-    /// Where it lies, and how long its payload is.
+    /// Its location and payload length.
     pub position: Position,
-    /// The first 32 bytes of its payload, or all of it where it is shorter.
+    /// The first 32 bytes of its payload, or all of it if it is shorter.
     pub front: &'a [u8],
 }
 
-/// Bytes in one part or several, which lie one after the other on disk. Parts spare the owner of a message a copy where
-/// it puts a header of its own before the body.
+/// Bytes in one or more parts, stored contiguously on disk. Parts let an owner prepend its own header to a message body
+/// without a copy.
 #[derive(Debug, Clone, Default)]
 pub struct Payload {
     first: Bytes,
@@ -52,13 +52,13 @@ impl Payload {
         Self { first: parts.next().unwrap_or_default(), rest: parts.collect() }
     }
 
-    /// Bytes of all parts.
+    /// Returns the total length of all parts.
     #[must_use]
     pub fn len(&self) -> usize {
         self.parts().map(Bytes::len).sum()
     }
 
-    /// There are no bytes in it.
+    /// Returns whether the payload has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -69,7 +69,7 @@ impl Payload {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    /// All of it in one piece; copied only where there are several parts.
+    /// Returns the payload as one buffer. Copies only if there are several parts.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         if self.rest.is_empty() {
@@ -87,7 +87,7 @@ impl<B: Into<Bytes>> From<B> for Payload {
     }
 }
 
-/// The same bytes, however they are divided.
+/// Compares the bytes, regardless of how they are split into parts.
 impl PartialEq for Payload {
     fn eq(&self, other: &Self) -> bool {
         self.clone().into_bytes() == other.clone().into_bytes()
@@ -96,7 +96,7 @@ impl PartialEq for Payload {
 
 impl Eq for Payload {}
 
-/// Where a record lies. In the order of these, records were appended.
+/// The location of a record. Positions sort in append order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Position {
     /// The segment's number.
@@ -108,7 +108,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Bytes that the record takes in its segment, with its head.
+    /// Returns the record's size in its segment, including its header.
     #[must_use]
     pub fn record_bytes(self) -> u64 {
         record_bytes(self.length)

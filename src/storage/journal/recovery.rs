@@ -1,4 +1,4 @@
-//! What opening does: goes through all segments, cuts what was torn at the tail, refuses every other damage.
+//! Recovery on open: visits all segments, truncates a torn tail, and fails on any other damage.
 
 use std::{io, path::Path};
 
@@ -30,7 +30,7 @@ pub(crate) struct Listing {
     pub(crate) spares: Vec<u64>,
     pub(crate) indexes: Vec<u64>,
     pub(crate) unfinished_indexes: Vec<u64>,
-    /// Segments that the journal is said to begin with: one, or none, or what a crash left.
+    /// The segments that start markers name: at most one, unless a crash left more.
     pub(crate) beginnings: Vec<u64>,
 }
 
@@ -53,7 +53,7 @@ impl Listing {
         Ok(listing)
     }
 
-    /// The first number of each run that is missing before the oldest segment, or between two others.
+    /// Returns the first number of each range of missing segments, before the oldest segment or between two others.
     pub(crate) fn gaps(&self) -> impl Iterator<Item = u64> {
         let pairs = self.segments.iter().zip(self.segments.iter().skip(1));
         let between = pairs
@@ -66,11 +66,11 @@ impl Listing {
     }
 }
 
-/// Whether a journal was made in this directory: it has a segment from then on, until it is moved away.
+/// Returns whether a journal was created in `directory`. A journal always has a segment there until it is moved away.
 ///
 /// # Errors
 ///
-/// The directory is there, and cannot be read.
+/// The directory exists but cannot be read.
 pub fn is_journal(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     match disk.list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -78,14 +78,15 @@ pub fn is_journal(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     }
 }
 
-/// Goes through the indexes of all segments but the last, and through the last and those without an index; and makes the
-/// tail fit to be appended to. Changes nothing where it fails.
+/// Reads the indexes of the sealed segments, scans the last segment and those without an index, and prepares the tail
+/// for appends. Changes nothing if it fails.
 pub(crate) fn recover(disk: &dyn Disk, directory: &Path, visit: &mut Visit<'_>) -> Result<Recovered, OpenError> {
     let mut listing = Listing::read(disk, directory)?;
     if let Some(segment) = listing.gaps().next() {
         return Err(OpenError::Missing { segment, path: layout::segment_path(directory, segment) });
     }
-    // All headers come first: each says where the segment before ends, and what is foreign is found before it is used.
+    // Read all headers first: each gives the end of the previous segment, and a foreign file is detected before it is
+    // used.
     let files = listing
         .segments
         .iter()
@@ -109,35 +110,35 @@ pub(crate) fn recover(disk: &dyn Disk, directory: &Path, visit: &mut Visit<'_>) 
     if let Some((file, contents)) = segments.last() {
         mend_tail(file, contents).map_err(|source| failed("write", &file.path, source))?;
     }
-    // A crash may leave the index of a segment that is gone, or a part of one.
+    // A crash may leave the index of a deleted segment, or a partly written index.
     let orphans = listing.indexes.iter().filter(|index| listing.segments.binary_search(index).is_err());
     let removed = orphans.map(|orphan| index::remove(disk, directory, *orphan));
     let unfinished = listing.unfinished_indexes.iter().map(|index| index::remove_unfinished(disk, directory, *index));
     for outcome in removed.chain(unfinished) {
         outcome.map_err(|source| failed("remove an index from", directory, source))?;
     }
-    // Where a journal begins, numbers begin as well: a file that a journal before it left may hold records of a segment 1,
-    // which would be taken for those of the new one.
+    // A new journal restarts the segment numbers. A spare left by an earlier journal may hold records of its segment 1,
+    // which would be mistaken for records of the new one.
     if segments.is_empty() {
         for spare in listing.spares.drain(..) {
             let path = layout::spare_path(directory, spare);
             disk.remove(&path).map_err(|source| failed("remove", &path, source))?;
         }
     }
-    // Also where a later one is noted: what a crash left of dead segments is live again.
+    // Do this even if the marker names a later segment: dead segments that survived a crash are live again.
     let first = listing.segments.first().copied().unwrap_or(FIRST_SEGMENT);
     beginning::note(disk, directory, &listing.beginnings, first)
         .map_err(|source| failed("note where the journal begins in", directory, source))?;
-    // What a process that was killed renamed is made to last before anything builds on it.
+    // Make the renames of a killed process durable before anything depends on them.
     disk.sync_directory(directory).map_err(|source| failed("sync", directory, source))?;
     Ok(Recovered { segments, spares: listing.spares })
 }
 
-/// Makes durable what was read at the tail, and removes what must not be read there later.
+/// Makes the recovered tail durable, and erases the remains that must not be read later.
 ///
-/// The last batch may never have been synced: the process was killed before, or the sync failed, after which the kernel
-/// may take its pages for clean. Its owner is now told of its records, so it is written once more and synced. Remains of
-/// a torn batch are zeroed: a record that is appended before them must not join them to the journal.
+/// The last batch may never have been synced: the process was killed first, or the sync failed and the kernel may
+/// consider its pages clean. Its records are now reported to the owner, so it is rewritten and synced. The remains of a
+/// torn batch are zeroed, so that a record appended in front of them cannot make them part of the journal.
 fn mend_tail(file: &SegmentFile, contents: &Contents) -> io::Result<()> {
     let mut offset = contents.last_batch.max(SEGMENT_HEADER_BYTES);
     let mut chunk = Vec::new();
@@ -171,7 +172,7 @@ pub(crate) fn zero(file: &SegmentFile, from: u64, to: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The error for a disk that refused.
+/// Returns the error for a failed disk operation.
 pub(crate) fn failed(action: &'static str, path: &Path, source: io::Error) -> OpenError {
     OpenError::Disk { action, path: path.to_owned(), source }
 }

@@ -1,4 +1,4 @@
-//! What may be done to a journal that nobody has open: it is moved to another directory, as it is, or makes room on a full disk.
+//! Operations on a closed journal: moving it unchanged to another directory, and freeing space on a full disk.
 
 use std::{io, path::Path};
 
@@ -8,12 +8,12 @@ use crate::{
     recovery::failed,
 };
 
-/// Moves the segments of a journal, their indexes and its beginning to another directory, which is made where it is missing. Files
-/// that were allocated ahead stay, and go when a journal begins in their place. Called again after a crash, it goes on where it was.
+/// Moves a journal's segments, indexes and start marker to the directory `to`, which is created if missing. Spare files
+/// stay behind, and are removed when a new journal starts there. After a crash, another call resumes the move.
 ///
 /// # Errors
 ///
-/// [`OpenError::Locked`] where the journal is in use; [`OpenError::Disk`].
+/// [`OpenError::Locked`] if the journal is in use; [`OpenError::Disk`].
 pub fn relocate(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), OpenError> {
     let names = match disk.list(from) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -33,11 +33,11 @@ pub fn relocate(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), OpenError
     Ok(())
 }
 
-/// Removes the files that a journal has allocated ahead: it allocates others when it is opened.
+/// Removes a journal's preallocated files. The journal allocates new ones when it is opened.
 ///
 /// # Errors
 ///
-/// [`OpenError::Locked`] where the journal is in use; [`OpenError::Disk`].
+/// [`OpenError::Locked`] if the journal is in use; [`OpenError::Disk`].
 pub fn remove_spares(disk: &dyn Disk, directory: &Path) -> Result<(), OpenError> {
     let names = match disk.list(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -1,4 +1,4 @@
-//! Reads a segment's records in the order written, and searches what lies behind them.
+//! Reads a segment's records in write order, and searches the bytes after them.
 
 use std::io;
 
@@ -10,15 +10,15 @@ use crate::{
 /// Bytes that are read at a time.
 const READ_AHEAD: u64 = 1 << 20;
 
-/// Places of a search that are looked at together: where all of it is zero, none of them is.
+/// The bytes that a search examines at a time. It skips a block that is all zeros.
 const STEP: u64 = 64 << 10;
 
-/// What is at one place of a segment.
+/// The contents at one offset of a segment.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
     /// A record and its payload.
     Record(RecordHeader, &'a [u8]),
-    /// A mark: the tail, and proof that all before it was whole.
+    /// A mark. It is the tail, and proves that everything before it was intact.
     Mark,
     /// No record: checksums differ.
     Invalid(Mismatch),
@@ -26,12 +26,13 @@ pub(crate) enum Found<'a> {
     End,
 }
 
-/// What lies behind the last record of a segment.
+/// The result of searching past the last record of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Beyond {
-    /// A record whose batch was begun after the tail: what is missing at the tail was on disk once.
+    /// The offset of a record whose batch starts after the tail. It proves that the data missing at the tail was once
+    /// durable.
     pub(crate) proof: Option<u64>,
-    /// Records of a batch that was torn lie before this; no later than the tail where there are none.
+    /// The end offset of the records of a torn batch; at most the tail if there are none.
     pub(crate) remains_end: u64,
 }
 
@@ -51,7 +52,7 @@ impl<'a> Scan<'a> {
         Self { file, seal, limit, window: Vec::new(), window_start: 0 }
     }
 
-    /// What is at this place.
+    /// Decodes the contents at `offset`.
     pub(crate) fn at(&mut self, offset: u64) -> io::Result<Found<'_>> {
         let seal = self.seal;
         let Some(header) = self.bytes(offset, RECORD_HEADER_BYTES)?.and_then(|bytes| bytes.first_chunk()) else {
@@ -65,7 +66,7 @@ impl<'a> Scan<'a> {
             return Ok(Found::Mark);
         }
         let expected = header.payload_crc;
-        // The length is bounded by the file's before anything of that size is allocated.
+        // The length is checked against the file's length before allocating.
         Ok(match self.bytes(offset + RECORD_HEADER_BYTES, header.length.into())? {
             None => Found::Invalid(Mismatch { expected, found: 0 }),
             Some(payload) => match crc_fast::crc32_iscsi(payload) {
@@ -75,9 +76,10 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Searches everything from a tail on for records that were written there. One at the tail itself proves nothing: its batch
-    /// begins no later than it does. Only its header counts among the remains, as it is no record without that: to zero all of
-    /// a write that a full disk has cut short takes the room that was lacking, where the file system copies on write.
+    /// Searches from `tail` onwards for records that were written there. A record at the tail itself proves nothing,
+    /// because its batch starts no later than it does. Only its header counts as remains, since erasing that
+    /// invalidates it. On a copy-on-write file system, zeroing all of a write that a full disk cut short would need the
+    /// very space that was lacking.
     pub(crate) fn beyond(&mut self, tail: u64) -> io::Result<Beyond> {
         let mut beyond = Beyond { proof: None, remains_end: tail };
         let (seal, limit) = (self.seal, self.limit);
@@ -111,7 +113,7 @@ impl<'a> Scan<'a> {
         Ok(beyond)
     }
 
-    /// These bytes of the file, where it has them all.
+    /// Returns `length` bytes at `offset`, or `None` if they extend past the limit.
     fn bytes(&mut self, offset: u64, length: u64) -> io::Result<Option<&[u8]>> {
         let Some(room) = self.limit.checked_sub(offset).filter(|room| length <= *room) else {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! One segment's file: made, opened, and gone through.
+//! Creates, opens and scans a segment file.
 
 use std::{
     error::Error,
@@ -20,7 +20,8 @@ use crate::{
     spares::Spare,
 };
 
-/// What is told of every record when a journal is opened. An error ends that, as [`OpenError::Refused`].
+/// The callback that receives every record when a journal is opened. An error aborts opening with
+/// [`OpenError::Refused`].
 pub type Visit<'a> = dyn FnMut(RecordHead<'_>) -> Result<(), Box<dyn Error + Send + Sync>> + 'a;
 
 /// A segment whose header was read or written.
@@ -30,23 +31,23 @@ pub(crate) struct SegmentFile {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) capacity: u64,
-    /// Where the records of the segment before end.
+    /// The end offset of the previous segment's records.
     pub(crate) previous_end: u64,
-    /// What its records are read with.
+    /// The seal that validates its records.
     pub(crate) seal: Seal,
 }
 
-/// What going through a segment found.
+/// The result of scanning a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Contents {
     /// Where the last record ends.
     pub(crate) end: u64,
     /// Where the last record's batch begins.
     pub(crate) last_batch: u64,
-    /// Remains of a torn batch lie before this; no later than `end` where there are none.
+    /// The end offset of the remains of a torn batch; at most `end` if there are none.
     pub(crate) remains_end: u64,
     pub(crate) records: u64,
-    /// It was its index that was gone through.
+    /// Whether the index was read instead of the segment.
     pub(crate) indexed: bool,
 }
 
@@ -61,7 +62,7 @@ impl Contents {
 }
 
 impl SegmentFile {
-    /// Opens a segment that is there.
+    /// Opens an existing segment.
     pub(crate) fn open(disk: &dyn Disk, directory: &Path, number: u64) -> Result<Self, OpenError> {
         let path = layout::segment_path(directory, number);
         let unreadable = |source| OpenError::Disk { action: "read", path: path.clone(), source };
@@ -84,7 +85,7 @@ impl SegmentFile {
             return Err(OpenError::Version { path, found: header.version, supported: VERSION });
         }
         if header.segment != number {
-            // A file under another's name.
+            // The file has the name of another segment.
             return Err(damaged(Mismatch { expected: number as u32, found: header.segment as u32 }));
         }
         if length < header.capacity {
@@ -94,8 +95,8 @@ impl SegmentFile {
         Ok(Self { number, path, file, capacity, previous_end, seal: Seal::new(number, secret) })
     }
 
-    /// Makes a segment of a spare file. When it has its name, its header is durable: a segment without a header is
-    /// damage, never a crash.
+    /// Turns a spare file into a segment. The header is durable before the rename, so a segment without a header always
+    /// means corruption, never a crash.
     pub(crate) fn make(
         disk: &dyn Disk,
         directory: &Path,
@@ -112,7 +113,7 @@ impl SegmentFile {
         Ok(Self { number, path, file: file.clone(), capacity, previous_end, seal: Seal::new(number, secret) })
     }
 
-    /// Goes through a segment that another one follows, which says where this one ends: all of it must be whole.
+    /// Scans a sealed segment. `end` comes from the next segment's header, and everything before it must be intact.
     pub(crate) fn visit_sealed(&self, end: u64, visit: &mut Visit<'_>) -> Result<Contents, OpenError> {
         if end > self.capacity {
             return Err(OpenError::Cut {
@@ -127,7 +128,7 @@ impl SegmentFile {
         if contents.end == end { Ok(contents) } else { Err(self.damaged(contents.end, mismatch)) }
     }
 
-    /// Goes through the last segment. What was not acknowledged may be missing at its tail, and nothing else.
+    /// Scans the last segment. Only unacknowledged records at its tail may be missing.
     pub(crate) fn visit_last(&self, visit: &mut Visit<'_>) -> Result<Contents, OpenError> {
         let mut scan = Scan::new(&*self.file, self.seal, self.capacity);
         let (contents, mismatch) = self.visit(&mut scan, visit)?;
@@ -138,7 +139,7 @@ impl SegmentFile {
         Ok(Contents { remains_end: beyond.remains_end, ..contents })
     }
 
-    /// Visits records up to the first place that holds none, and says what is wrong there.
+    /// Visits records up to the first offset without a valid one, and also returns the mismatch found there.
     fn visit(&self, scan: &mut Scan<'_>, visit: &mut Visit<'_>) -> Result<(Contents, Mismatch), OpenError> {
         let mut contents = Contents::NOTHING;
         loop {
@@ -173,7 +174,7 @@ impl SegmentFile {
 pub(crate) fn read(file: &dyn DiskFile, seal: Seal, position: Position) -> Result<Bytes, ReadFault> {
     let Position { offset, length, .. } = position;
     let end = position.end();
-    // Not trusted to be a position that this journal gave: bounded by the file before anything is allocated.
+    // The position may not come from this journal, so check it against the file's length before allocating.
     if end > file.length()? {
         return Err(ReadFault::Mismatch(Mismatch { expected: 0, found: 0 }));
     }
@@ -216,12 +217,12 @@ impl From<io::Error> for ReadFault {
 pub(crate) enum WriteError {
     /// The disk is full; nothing else is wrong.
     StorageFull,
-    /// The disk failed: what is on it is not known any more.
+    /// The disk failed, so its contents are unknown.
     Fatal(io::Error),
 }
 
 impl WriteError {
-    /// Only a write may fail for want of space. A sync that does so has lost something.
+    /// Only for the errors of writes. A sync that runs out of space has lost data.
     pub(crate) fn from_write(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::StorageFull,

@@ -1,5 +1,5 @@
-//! Files to make segments of: made ahead by a thread of their own, or taken from segments that are dead, so that the
-//! writer never waits for space to be allocated.
+//! The segment pool. A dedicated thread preallocates spare files or recycles dead segments, so that the writer never
+//! waits for space to be allocated.
 
 use std::{
     collections::VecDeque,
@@ -14,43 +14,44 @@ use crate::{
     segment::{SegmentFile, WriteError},
 };
 
-/// Files that are kept; what is dead beyond these is removed.
+/// The normal limit on spares. Dead segments beyond it are removed.
 const KEPT: usize = 4;
 
-/// Files that are kept at most, where segments die and are taken many at a time: to allocate one takes as long as to fill it.
+/// The limit on spares when segments die and are needed in bursts. Allocating one takes as long as filling it.
 const MOST_KEPT: usize = 16;
 
-/// Beyond [`KEPT`], a file is kept only where this many times as much is free as all of them take.
+/// Beyond [`KEPT`], a spare is kept only if the free space is this many times the size of all spares.
 const FREE_TIMES: u64 = 4;
 
-/// Where there is no room for so many segments beside the one that is made ahead, there is too little: what publishers have
-/// under way when they are told to wait must fit, and after that what consumers settle, or nothing ever makes room again.
+/// Space is short unless this many segments fit in addition to the preallocated one. The publishes in flight when
+/// backpressure starts must fit, and then the consumers' settlements, or space is never freed again.
 const RESERVED: u64 = 2;
 
-/// For so long nobody takes one until no more than [`KEPT`] are kept again.
+/// The pool shrinks back to [`KEPT`] after no spare has been taken for this long.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// How long after a failure for want of space it is tried again, while nobody asks.
+/// The delay before a retry after running out of space, unless a spare is requested.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// So many attempts to make one are left out where the disk has refused what it seemed to have room for: five seconds at most.
-/// Each would take all that is left for a while, which snapshots and the writer need so that segments can go.
+/// The number of allocation attempts to skip after the disk refused a spare that it seemed to have space for: five
+/// seconds at most. Each attempt would briefly use all remaining space, which snapshots and the writer need so that
+/// segments can be deleted.
 const PAUSE: u32 = 25;
 
-/// A file to make a segment of, with its space allocated.
+/// A preallocated file for a future segment.
 #[derive(Debug)]
 pub(crate) struct Spare {
     pub(crate) path: PathBuf,
     pub(crate) file: Arc<dyn DiskFile>,
 }
 
-/// Files to make segments of.
+/// The segment pool.
 #[derive(Debug)]
 pub(crate) struct Spares {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     bytes: u64,
-    /// There is no thread that makes them: whoever wants one does the work.
+    /// Whether the pool has no thread, so that the caller who needs a spare allocates it.
     by_hand: bool,
     stock: Mutex<Stock>,
     changed: Condvar,
@@ -60,22 +61,23 @@ pub(crate) struct Spares {
 struct Stock {
     ready: Vec<Spare>,
     dead: VecDeque<SegmentFile>,
-    /// It is on disk that segments before this one need not be there.
+    /// The disk durably records that segments before this one need not exist.
     may_go_before: u64,
-    /// Files that are kept now.
+    /// The current limit on spares.
     kept: usize,
-    /// Dead ones that were removed, and not missed yet.
+    /// The number of removed dead segments that no allocation has had to replace yet.
     removed: usize,
     next_number: u64,
     /// The writer waits for a spare.
     wanted: bool,
-    /// The last attempt to make one found no space, or a write since then.
+    /// Whether the last allocation, or a write since then, ran out of space.
     short: bool,
-    /// Attempts that are still to be left out: see [`PAUSE`].
+    /// The allocation attempts still to skip: see [`PAUSE`].
     pause: u32,
-    /// Spares were given up for the writer: the pause ends where it waits for one, as all that consumers settle does then.
+    /// Whether spares were removed to free space for the writer. The pause then ends if the writer waits for a spare,
+    /// because all settlements wait with it.
     given_up: bool,
-    /// While one is being made: the bytes that were free before. What it has taken so far is room all the same.
+    /// During an allocation, the free bytes before it began. The space it has used so far still counts as available.
     free_before: Option<u64>,
     stopped: bool,
 }
@@ -83,12 +85,12 @@ struct Stock {
 enum Job {
     Recycle(SegmentFile),
     Make,
-    /// Nobody needs as many.
+    /// Remove surplus spares.
     Remove(Vec<Spare>),
 }
 
 impl Stock {
-    /// What is to be done now; with `again`, also what there was no space for before.
+    /// Returns the next job. With `again`, also retries an allocation that ran out of space.
     fn job(&mut self, again: bool) -> Option<Job> {
         if self.stopped {
             return None;
@@ -99,7 +101,8 @@ impl Stock {
         (self.ready.is_empty() && (self.wanted || !self.short || again)).then_some(Job::Make)
     }
 
-    /// One was made: it need not have been, where one was removed before.
+    /// Adds a newly allocated spare. If a dead segment was removed earlier, the allocation was avoidable, so the limit
+    /// grows.
     fn made(&mut self, spare: Spare) {
         self.ready.push(spare);
         (self.short, self.pause) = (false, 0);
@@ -109,7 +112,7 @@ impl Stock {
         }
     }
 
-    /// For long nobody took one.
+    /// Shrinks the pool after no spare has been taken for a long time.
     fn idle(&mut self) -> Option<Job> {
         (self.kept, self.removed) = (KEPT, 0);
         (self.ready.len() > KEPT).then(|| Job::Remove(self.ready.split_off(KEPT)))
@@ -139,7 +142,7 @@ impl Spares {
         for number in found {
             let path = layout::spare_path(directory, *number);
             let file = disk.open(&path)?;
-            // One of another length was being made when the process died, or is of a time with other options.
+            // A file of another length was being allocated when the process died, or was created with other options.
             if stock.ready.len() < KEPT && file.length()? == bytes {
                 stock.ready.push(Spare { path, file });
             } else {
@@ -150,7 +153,7 @@ impl Spares {
         Ok(Self { disk, directory, bytes, by_hand, stock: Mutex::new(stock), changed: Condvar::new() })
     }
 
-    /// A spare, as soon as there is one.
+    /// Waits for a spare and takes it.
     pub(crate) fn take(&self) -> Result<Spare, WriteError> {
         let mut stock = self.lock();
         stock.wanted = true;
@@ -162,7 +165,7 @@ impl Spares {
         loop {
             if let Some(spare) = stock.ready.pop() {
                 stock.wanted = false;
-                // The next one is to be made.
+                // Trigger the allocation of the next spare.
                 self.changed.notify_all();
                 return Ok(spare);
             }
@@ -177,10 +180,10 @@ impl Spares {
         }
     }
 
-    /// Waits until something has changed, or a moment.
+    /// Waits until the pool changes, for at most `RETRY`.
     pub(crate) fn wait_for_space(&self) {
         let stock = self.lock();
-        // Whoever waits looks again, whatever ended it.
+        // The caller checks again, whatever ended the wait.
         drop(self.changed.wait_timeout(stock, RETRY));
     }
 
@@ -189,19 +192,21 @@ impl Spares {
         self.lock().ready.push(spare);
     }
 
-    /// Takes the files of dead segments, the oldest first.
+    /// Queues the files of dead segments for recycling, oldest first.
     pub(crate) fn recycle(&self, dead: Vec<SegmentFile>) {
         self.lock().dead.extend(dead);
         self.changed.notify_all();
     }
 
-    /// Removes all but the one that the writer takes next. That is not synced: one that comes back is a spare as before.
+    /// Removes all spares except the one that the writer takes next. The removal is not synced: a file that reappears
+    /// is still a valid spare.
     pub(crate) fn make_room(&self) {
         self.remove_beyond(self.lock(), 1);
     }
 
-    /// A write found no space in a file that was allocated, as where the file system copies on write. Spares are no room there,
-    /// but in the way: removes all but the `needed` ones, which the writer takes next. Space is short until another one is there.
+    /// Handles a write that ran out of space in a preallocated file, as on a copy-on-write file system. Spares only
+    /// waste space there, so this removes all but the `needed` ones that the writer takes next. Space counts as short
+    /// until another spare is ready.
     pub(crate) fn give_up(&self, needed: usize) {
         let mut stock = self.lock();
         if !stock.short {
@@ -213,7 +218,7 @@ impl Spares {
     }
 
     fn remove_beyond(&self, mut stock: MutexGuard<'_, Stock>, kept: usize) {
-        // Once it has stopped, the directory may be another process's.
+        // Once the pool has stopped, another process may own the directory.
         if stock.stopped || stock.ready.len() <= kept {
             return;
         }
@@ -226,19 +231,19 @@ impl Spares {
         }
     }
 
-    /// There is no space for another segment, or only for what is reserved.
+    /// Returns whether there is no space for another segment, or only the reserve is left.
     pub(crate) fn is_short(&self) -> bool {
         let short = self.lock().short;
         short || self.room().is_some_and(|room| room < self.bytes.saturating_mul(RESERVED + 1))
     }
 
-    /// Bytes that segments to come may take; none where the disk does not say.
+    /// Returns the bytes available for future segments, or `None` if the disk does not report its free space.
     pub(crate) fn room(&self) -> Option<u64> {
-        // Locked first: one that gets ready in between would count as free, too.
+        // Lock first, or a spare that becomes ready in between would also count as free space.
         let stock = self.lock();
         let free = self.disk.free_bytes(&self.directory)?;
         let (free, ready) = (stock.free_before.unwrap_or(free), stock.ready.len() as u64);
-        // A quota need not show in what is free. Not nothing: what is smaller than a segment may still fit.
+        // The free space may not reflect a quota. Do not report zero: something smaller than a segment may still fit.
         let free = if stock.short { free.min(self.bytes.saturating_sub(1)) } else { free };
         Some(free.saturating_add(self.bytes.saturating_mul(ready)))
     }
@@ -249,7 +254,8 @@ impl Spares {
         self.changed.notify_all();
     }
 
-    /// Keeps one spare ready and clears away what is dead, until stopped or until the disk fails, which `failed` is told.
+    /// Keeps one spare ready and recycles dead segments, until stopped or until the disk fails. Passes a disk error to
+    /// `failed`.
     pub(crate) fn run(&self, failed: impl FnOnce(io::Error)) {
         if let Err(error) = self.work() {
             failed(error);
@@ -264,7 +270,7 @@ impl Spares {
         Ok(())
     }
 
-    /// Does what there is to do, and waits for nothing; with `again`, also what there was no space for before.
+    /// Runs all pending jobs without waiting. With `again`, also retries an allocation that ran out of space.
     pub(crate) fn turn(&self, again: bool) -> io::Result<()> {
         let mut again = again;
         loop {
@@ -289,7 +295,7 @@ impl Spares {
         Ok(())
     }
 
-    /// Makes one for the stock, or notes that there is no space for it.
+    /// Allocates a spare for the pool, or records that there is no space for it.
     fn stock_up(&self) -> io::Result<()> {
         let before = self.disk.free_bytes(&self.directory);
         {
@@ -352,7 +358,8 @@ impl Spares {
         }
     }
 
-    /// Whether one more is kept, of the same length as all. One that is not is counted: it may be missed.
+    /// Returns whether to keep one more file of the standard length. Counts a file that is not kept, because the pool
+    /// may turn out to need it.
     fn keeps_another(&self) -> bool {
         let mut stock = self.lock();
         let more = stock.ready.len();
@@ -363,8 +370,8 @@ impl Spares {
         keeps
     }
 
-    /// Has the journal begin behind its oldest segment, which is dead, unless it does already; and behind all that are dead by now,
-    /// so that one sync does for them.
+    /// Moves the start marker past the dead segment `oldest`, unless it is past it already. It also moves past all
+    /// other segments that are dead by now, so that one sync covers them.
     fn begin_behind(&self, oldest: u64) -> io::Result<()> {
         let first = {
             let stock = self.lock();
@@ -373,17 +380,19 @@ impl Spares {
             }
             stock.dead.back().map_or(oldest, |last| last.number) + 1
         };
-        // Segments go in their order, so it is this one that was noted last: here, or as the journal was opened.
+        // Segments are deleted in order, so the last marker, written here or on opening, names `oldest`.
         beginning::note(&*self.disk, &self.directory, &[oldest], first)?;
         self.disk.sync_directory(&self.directory)?;
         self.lock().may_go_before = first;
         Ok(())
     }
 
-    /// The names are synced one by one: after a power loss no segment may be missing between two others.
+    /// Recycles or removes a dead segment. Each change is synced separately, so that a power loss leaves no gap between
+    /// segments.
     fn clear_away(&self, segment: SegmentFile) -> io::Result<()> {
         self.begin_behind(segment.number)?;
-        // Before its segment: one that is left alone means nothing, and is removed when the journal is opened.
+        // Remove the index before its segment. An orphaned index is harmless, and is removed when the journal is
+        // opened.
         index::remove(&*self.disk, &self.directory, segment.number)?;
         if let Some(path) = self.rename_to_spare(&segment)? {
             self.disk.sync_directory(&self.directory)?;
@@ -398,7 +407,7 @@ impl Spares {
         Ok(())
     }
 
-    /// Gives a dead segment the name of a spare; none where it is not kept, or the disk has no space even for a name.
+    /// Renames a dead segment to a spare. Returns `None` if it is not kept, or the disk has no space even for a name.
     fn rename_to_spare(&self, segment: &SegmentFile) -> io::Result<Option<PathBuf>> {
         if segment.capacity != self.bytes || !self.keeps_another() {
             return Ok(None);
@@ -413,8 +422,8 @@ impl Spares {
 
     /// Makes a file and allocates its space.
     pub(crate) fn make(&self) -> io::Result<Spare> {
-        // Not tried in vain, again and again for as long as the writer waits: until it shows that there is no space, all that is
-        // free is taken, which a snapshot may need so that segments can go.
+        // Skip an attempt that must fail; it would repeat for as long as the writer waits. Each attempt uses up all
+        // free space before it fails, and a snapshot may need that space so that segments can be deleted.
         if self.disk.free_bytes(&self.directory).is_some_and(|free| free < self.bytes) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -423,7 +432,7 @@ impl Spares {
         match allocated {
             Ok(file) => Ok(Spare { path, file }),
             Err(error) => {
-                // The space that it took so far is given back; where that fails too, the next start does it.
+                // Free the space allocated so far. If that fails too, the next start does it.
                 let _ = self.disk.remove(&path);
                 Err(error)
             }

@@ -1,4 +1,4 @@
-//! What appends, reads and the writer share, under one lock that nobody holds while the disk works.
+//! The state that appends, reads and the writer share. One lock guards it, and is never held during disk I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -13,10 +13,10 @@ use crate::{
     segment::{Contents, SegmentFile},
 };
 
-/// Told when a call's records are on disk, or never will be.
+/// Called once an append's records are durable or have failed permanently.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), AppendError>) + Send>;
 
-/// A record with its place.
+/// A record with its position.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) position: Position,
@@ -31,14 +31,14 @@ pub(crate) struct Call {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// What the writer takes at a time.
+/// The append calls that the writer handles together.
 pub(crate) struct Batch {
     pub(crate) calls: Arc<Vec<Call>>,
     /// One for each call.
     pub(crate) done: Vec<Done>,
 }
 
-/// A place between two records.
+/// A boundary between two records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Tail {
     pub(crate) segment: u64,
@@ -51,7 +51,7 @@ impl From<Position> for Tail {
     }
 }
 
-/// Whether appends are taken.
+/// Whether the journal accepts appends.
 #[derive(Debug, Clone)]
 pub(crate) enum Status {
     Open,
@@ -59,14 +59,14 @@ pub(crate) enum Status {
     Poisoned(Arc<io::Error>),
 }
 
-/// A segment with what is live in it.
+/// A segment, with the count and size of its live records.
 #[derive(Debug)]
 pub(crate) struct Segment {
     file: SegmentFile,
     end: u64,
     live_bytes: u64,
     live_records: u64,
-    /// It has an index, or none is to be written.
+    /// Whether it has an index, or should not get one.
     indexed: bool,
 }
 
@@ -76,21 +76,21 @@ struct Waiting {
     bytes: u64,
 }
 
-/// What appends, reads and the writer share.
+/// The state that appends, reads and the writer share.
 pub(crate) struct State {
     pub(crate) status: Status,
-    /// Capacity of segments to come.
+    /// The capacity of future segments.
     segment_bytes: u64,
-    /// Where the next record goes, and how much its segment takes.
+    /// The position of the next record, and the capacity of its segment.
     tail: Tail,
     tail_capacity: u64,
-    /// All before this is on disk.
+    /// Everything before this position is durable.
     durable: Tail,
     waiting: VecDeque<Waiting>,
     waiting_done: VecDeque<Done>,
     in_flight: Option<Arc<Vec<Call>>>,
     segments: BTreeMap<u64, Segment>,
-    /// Records that are dead as soon as the one that begins there is on disk.
+    /// Pending releases: each record is dead once the record that starts at the paired `Tail` is durable.
     dying: BTreeSet<(Tail, Position)>,
 }
 
@@ -116,7 +116,8 @@ impl State {
         self.durable
     }
 
-    /// Bytes of its segment behind the last record that has a place; none while that segment is not made, as it may never be.
+    /// Returns the bytes left in the segment after the last admitted record. Returns 0 until that segment is created,
+    /// which may never happen.
     pub(crate) fn left_in_segment(&self) -> u64 {
         if self.tail.segment > self.durable.segment {
             return 0;
@@ -124,7 +125,7 @@ impl State {
         self.tail_capacity.saturating_sub(self.tail.offset)
     }
 
-    /// Gives each record its place and queues the call, or takes nothing.
+    /// Assigns each record its position and queues the call. Queues nothing on an error.
     pub(crate) fn admit(&mut self, mut entries: Vec<Entry>, done: Done) -> Result<Vec<Position>, AppendError> {
         match &self.status {
             Status::Open => {}
@@ -158,7 +159,7 @@ impl State {
         self.waiting.is_empty()
     }
 
-    /// Takes whole calls, at least one where any waits, up to about this many bytes.
+    /// Dequeues whole calls up to about `max_bytes`, and at least one if any is waiting.
     pub(crate) fn take_batch(&mut self, max_bytes: u64) -> Batch {
         let (mut bytes, mut count) = (0, 0);
         for waiting in &self.waiting {
@@ -173,7 +174,7 @@ impl State {
         Batch { calls, done: self.waiting_done.drain(..count).collect() }
     }
 
-    /// These records of one segment are on disk.
+    /// Marks `entries`, which are all in one segment, as durable.
     pub(crate) fn synced(&mut self, entries: &[&Entry]) {
         let Some(last) = entries.last() else { return };
         self.durable = Tail { segment: last.position.segment, offset: last.position.end() };
@@ -187,12 +188,12 @@ impl State {
         }
     }
 
-    /// The batch in flight is decided.
+    /// Clears the batch in flight once it has succeeded or failed.
     pub(crate) fn finish(&mut self) {
         self.in_flight = None;
     }
 
-    /// Takes no more appends, for good. The first reason stays.
+    /// Refuses all future appends. Keeps the first error.
     pub(crate) fn poison(&mut self, error: io::Error) -> Arc<io::Error> {
         if let Status::Poisoned(source) = &self.status {
             return source.clone();
@@ -202,7 +203,7 @@ impl State {
         source
     }
 
-    /// Voids all positions that are not on disk, and gives the calls that waited for theirs.
+    /// Invalidates all positions that are not durable. Returns the callbacks of the queued calls.
     pub(crate) fn void(&mut self) -> Vec<Done> {
         self.tail = self.durable;
         self.tail_capacity =
@@ -212,13 +213,13 @@ impl State {
         self.waiting_done.drain(..).collect()
     }
 
-    /// A segment was made; it is empty, and all before it is on disk.
+    /// Adds a new, empty segment. Everything before it is durable.
     pub(crate) fn rotated(&mut self, file: SegmentFile) {
         self.durable = Tail { segment: file.number, offset: SEGMENT_HEADER_BYTES };
         self.segments.insert(file.number, Segment::empty(file));
     }
 
-    /// This record is dead as soon as it is on disk, and `by` as well.
+    /// Marks the record at `position` as dead once both it and `by` are durable.
     pub(crate) fn release(&mut self, by: Position, position: Position) {
         let by = Tail::from(by.max(position));
         if by >= self.durable {
@@ -228,12 +229,12 @@ impl State {
         }
     }
 
-    /// This record is live no more.
+    /// Subtracts a record from its segment's live counts.
     fn bury(&mut self, position: Position) {
         self.bury_in(position.segment, Count { records: 1, bytes: record_bytes(position.length) });
     }
 
-    /// So many records of this segment, which are on disk, are live no more.
+    /// Subtracts `dead`, a count of durable records, from the live counts of `segment`.
     pub(crate) fn bury_in(&mut self, segment: u64, dead: Count) {
         if let Some(segment) = self.segments.get_mut(&segment) {
             segment.live_bytes = segment.live_bytes.saturating_sub(dead.bytes);
@@ -241,9 +242,9 @@ impl State {
         }
     }
 
-    /// Removes the segments before the first one that has anything live, and gives their files, the oldest first.
+    /// Removes the segments before the first one with a live record. Returns their files, oldest first.
     ///
-    /// Only such a prefix goes: a record that speaks of earlier ones must not go before them.
+    /// Only a prefix may be removed: a record that refers to earlier ones must not be deleted before them.
     pub(crate) fn take_dead(&mut self) -> Vec<SegmentFile> {
         let mut dead = Vec::new();
         while let Some(first) = self.segments.first_entry() {
@@ -255,7 +256,8 @@ impl State {
         dead
     }
 
-    /// The oldest segment that was sealed and has no index, and where it ends: gives each once, and none once closed.
+    /// Returns the oldest sealed segment without an index, and its end offset. Returns each segment once, and `None`
+    /// once the journal is closed.
     pub(crate) fn take_unindexed(&mut self) -> Option<(SegmentFile, u64)> {
         if !matches!(self.status, Status::Open) {
             return None;
@@ -282,7 +284,7 @@ impl State {
         find(calls.get(index)?)
     }
 
-    /// Of a record that is not pending: it was given its place, and never came to be on disk.
+    /// For a record that is not pending, returns whether it got a position but never became durable.
     pub(crate) fn is_void(&self, position: Position) -> bool {
         !matches!(self.status, Status::Open) && Tail::from(position) >= self.durable
     }
@@ -308,7 +310,7 @@ impl Segment {
         Self { file, end: SEGMENT_HEADER_BYTES, live_bytes: 0, live_records: 0, indexed: false }
     }
 
-    /// A segment that was there; all of its records are live until they are released.
+    /// Wraps a recovered segment. All its records are live until they are released.
     pub(crate) fn recovered(file: SegmentFile, contents: &Contents) -> Self {
         let Contents { end, records, indexed, .. } = *contents;
         Self { file, end, live_bytes: end.saturating_sub(SEGMENT_HEADER_BYTES), live_records: records, indexed }

@@ -1,11 +1,11 @@
-//! What a journal has done since it was opened, in figures.
+//! Counters of a journal's activity since it was opened.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-/// The longest durations of all buckets of [`Syncs`] but the last, which has what took longer.
+/// The upper bounds of the buckets of [`Syncs`]. One more bucket counts the syncs that took longer.
 pub const SYNC_BOUNDS: [Duration; 15] = [
     Duration::from_micros(100),
     Duration::from_micros(250),
@@ -24,36 +24,36 @@ pub const SYNC_BOUNDS: [Duration; 15] = [
     Duration::from_secs(10),
 ];
 
-/// How long the disk took to sync what was written.
+/// A histogram of sync durations.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Syncs {
-    /// How many took at most as long as the bound of this number in [`SYNC_BOUNDS`], and longer than the one before; the
-    /// last is without a bound.
+    /// Each bucket counts the syncs that took longer than the previous bound, and at most the bound with its index in
+    /// [`SYNC_BOUNDS`]. The last bucket has no upper bound.
     pub buckets: [u64; SYNC_BOUNDS.len() + 1],
     /// How long all of them took together.
     pub total: Duration,
 }
 
-/// What a journal has done since it was opened, and how much it holds.
+/// A journal's counters since it was opened, and its current size.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Statistics {
     /// Records that were appended, and are on disk.
     pub appended_records: u64,
     /// Bytes that were written for them.
     pub appended_bytes: u64,
-    /// How long the disk took each time.
+    /// The durations of the syncs.
     pub syncs: Syncs,
-    /// Its segments.
+    /// The number of segments.
     pub segments: u64,
     /// Bytes that the files of its segments take.
     pub capacity_bytes: u64,
     /// Bytes of all records in them, live or not.
     pub bytes: u64,
-    /// Bytes of those that were not released.
+    /// Bytes of the unreleased records.
     pub live_bytes: u64,
 }
 
-/// Counts what the writer does: it alone adds, and nobody waits for it.
+/// The writer's counters. Only the writer adds to them, and readers never block.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     records: AtomicU64,
@@ -63,7 +63,7 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    /// So many records were written and synced; the sync alone took this long.
+    /// Counts `records` and `bytes` as written and synced. `took` is the duration of the sync alone.
     pub(crate) fn synced(&self, records: usize, bytes: usize, took: Duration) {
         self.records.fetch_add(records as u64, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -74,7 +74,7 @@ impl Counts {
         }
     }
 
-    /// What was counted; the rest is as the default has it.
+    /// Returns the counters. The other fields have their default values.
     pub(crate) fn read(&self) -> Statistics {
         Statistics {
             appended_records: self.records.load(Ordering::Relaxed),

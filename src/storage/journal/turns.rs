@@ -1,4 +1,4 @@
-//! The journal's work without threads: done turn by turn by whoever simulates the disk.
+//! Runs the journal without threads: the disk simulation drives it one turn at a time.
 
 use std::{
     fmt,
@@ -7,11 +7,11 @@ use std::{
 
 use crate::{journal::Shared, writer::Writer};
 
-/// The work of a journal that has no threads of its own. Clones are the same work.
+/// A handle that drives a journal without threads. Clones drive the same journal.
 #[derive(Clone)]
 pub struct Turns {
     shared: Arc<Shared>,
-    /// Nothing once the journal is closed.
+    /// `None` once the journal is closed.
     writer: Arc<Mutex<Option<Writer>>>,
 }
 
@@ -20,8 +20,8 @@ impl Turns {
         Self { shared, writer: Arc::new(Mutex::new(Some(writer))) }
     }
 
-    /// Writes and syncs one batch of what waits, and sees to the spare segments; gives whether more waits. With
-    /// `again`, it is tried once more to make a segment that there was no space for before.
+    /// Writes and syncs one batch of queued appends, and maintains the segment pool. Returns whether there may be more
+    /// work. With `again`, also retries an allocation that ran out of space.
     pub fn turn(&self, again: bool) -> bool {
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(writer) = writer.as_mut() else { return false };
@@ -33,7 +33,7 @@ impl Turns {
         more
     }
 
-    /// Does what is left, and no more after that. Does nothing when called by a `done`, which is within a turn.
+    /// Finishes the remaining work and stops. Does nothing if called from a `done` callback, which runs within a turn.
     pub(crate) fn end(&self) {
         let mut writer = match self.writer.try_lock() {
             Ok(writer) => writer,

@@ -1,4 +1,4 @@
-//! Looks at a journal that no node has open, changes nothing in it, and says what it found.
+//! Verifies a journal that no node has open, without modifying it.
 
 use std::path::{Path, PathBuf};
 
@@ -18,11 +18,11 @@ use crate::{
 pub struct Report {
     /// The segments that could be read, the oldest first.
     pub segments: Vec<SegmentReport>,
-    /// The indexes of these, where there are any.
+    /// Their indexes, if any.
     pub indexes: Vec<IndexReport>,
-    /// What is wrong, each with its file and offset in its text; empty for a journal that would open.
+    /// The problems found, each with its file and offset in its message. Empty for a journal that would open.
     pub problems: Vec<OpenError>,
-    /// The torn batch that opening would cut off, if there is one: no damage.
+    /// The torn batch that opening would truncate, if any. It does not count as damage.
     pub torn_tail: Option<TornTail>,
 }
 
@@ -33,7 +33,7 @@ pub struct SegmentReport {
     pub segment: u64,
     /// Its file.
     pub path: PathBuf,
-    /// Valid records from its beginning on.
+    /// The number of consecutive valid records from its start.
     pub records: u64,
     /// Where the last of them ends, in bytes.
     pub end: u64,
@@ -44,9 +44,9 @@ pub struct SegmentReport {
 pub struct IndexReport {
     /// Its file.
     pub path: PathBuf,
-    /// Records of its segment.
+    /// The number of records in its segment.
     pub records: u64,
-    /// Its bytes.
+    /// Its size in bytes.
     pub bytes: u64,
 }
 
@@ -61,18 +61,18 @@ pub struct TornTail {
     pub end: u64,
 }
 
-/// Goes through all segments, also those after a damaged one.
+/// Scans all segments, including those after a damaged one.
 ///
 /// # Errors
 ///
-/// [`OpenError::Locked`] where the journal is in use, [`OpenError::Disk`] where the directory cannot be read. Everything
-/// else is in the report.
+/// [`OpenError::Locked`] if the journal is in use, [`OpenError::Disk`] if the directory cannot be read. All other
+/// problems are in the report.
 pub fn verify(disk: &dyn Disk, directory: &Path) -> Result<Report, OpenError> {
     verify_and_tell(disk, directory, &mut |_| ())
 }
 
-/// The same, and tells of each valid record in the order written. Where no segment is damaged or missing, these are the
-/// records that opening tells of.
+/// Like `verify`, and calls `tell` for each valid record in write order. If no segment is damaged or missing, these are
+/// the records that opening reports.
 ///
 /// # Errors
 ///
@@ -110,7 +110,7 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    /// Where the segment after it cannot be read, nothing says where this one ends.
+    /// Verifies one segment. Its `end` is unknown if the next segment cannot be read.
     fn look_at(
         &self,
         file: &SegmentFile,
@@ -143,7 +143,7 @@ impl Verifier<'_> {
         }
         let SegmentFile { number: segment, path, .. } = file.clone();
         report.segments.push(SegmentReport { segment, path, records: seen.records, end: seen.end });
-        // That of a damaged segment says what was there before.
+        // Skip the index of a damaged segment: it describes the contents before the damage.
         if let Some(end) = end.filter(|_| is_whole) {
             match builder.finish(file, end) {
                 Ok(Some(bytes)) => self.look_at_index(file, seen.records, &bytes, report),
@@ -153,7 +153,7 @@ impl Verifier<'_> {
         }
     }
 
-    /// Looks whether the index of a segment is, byte for byte, what follows from the segment.
+    /// Checks that a segment's index equals `expected`, which was built from the segment, byte for byte.
     fn look_at_index(&self, segment: &SegmentFile, records: u64, expected: &[u8], report: &mut Report) {
         let path = index_path(self.directory, segment.number);
         let bytes = match index::file(self.disk, self.directory, segment.number) {

@@ -1,13 +1,14 @@
-//! What the writer waits for, so that a disk that hangs can be told from a slow one.
+//! Tracks what the writer waits for, to distinguish a hung disk from a slow one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The bits that say what is waited for. Those above them count the waits.
+/// The bits that hold the kind of wait. The higher bits count the waits.
 const KIND: u64 = 0b11;
 const CALL: u64 = 1;
 const SEGMENT: u64 = 2;
 
-/// What the journal's writer waits for. No two waits are equal: who sees one twice knows that it lasted all the time between.
+/// The operation that the journal's writer waits for. Each wait is unique, so a caller that sees one twice knows that
+/// it lasted the whole time in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskWait {
     /// One write or one sync, of no more than a batch.

@@ -1,4 +1,4 @@
-//! A disk that notes its reads while they are under way, so that one that hangs can be told from many slow ones.
+//! A disk that tracks its reads in flight, to distinguish one hung read from many slow ones.
 
 use std::{
     cell::Cell,
@@ -9,15 +9,15 @@ use std::{
 
 use crate::{Disk, DiskFile, DiskLock, Hand};
 
-/// No more is one read: how long that may last must not depend on how large a record is.
+/// The maximum size of one read, so that its time limit does not depend on the size of a record.
 const PIECE_BYTES: usize = 1 << 20;
 
 thread_local! {
-    /// What this thread reads is noted.
+    /// Whether this thread's reads are tracked.
     static IS_WATCHED: Cell<bool> = const { Cell::new(true) };
 }
 
-/// Does this without noting what it reads.
+/// Runs `work` without tracking its reads.
 pub(crate) fn unwatched<T>(work: impl FnOnce() -> T) -> T {
     let before = IS_WATCHED.replace(false);
     let outcome = work();
@@ -25,8 +25,8 @@ pub(crate) fn unwatched<T>(work: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// Another disk, with its reads noted: of bytes, of a file's length, of what is free, and the opening of a file. Clones are
-/// the same disk.
+/// Wraps a disk and tracks its reads: of data, file lengths and free space, and the opening of files. Clones share
+/// their state.
 #[derive(Debug, Clone)]
 pub struct WatchedDisk {
     disk: Arc<dyn Disk>,
@@ -39,7 +39,7 @@ struct WatchedFile {
     reads: Arc<Reads>,
 }
 
-/// Never locked while the disk works.
+/// The reads in flight. Never locked during disk I/O.
 #[derive(Debug, Default)]
 struct Reads(Mutex<Numbers>);
 
@@ -50,7 +50,7 @@ struct Numbers {
     under_way: Vec<u64>,
 }
 
-/// A read is under way until this is dropped.
+/// Keeps a read registered as in flight until dropped.
 struct Noted<'a>(&'a Reads, u64);
 
 impl Drop for Noted<'_> {
@@ -79,14 +79,14 @@ impl Reads {
 }
 
 impl WatchedDisk {
-    /// Notes the reads of this disk, and of all files that are opened through it.
+    /// Tracks the reads of `disk`, and of all files that are opened through it.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         Self { disk, reads: Arc::default() }
     }
 
-    /// The number of the oldest read that is under way. No two have the same: who sees one twice knows that it lasted all the
-    /// time between.
+    /// Returns the number of the oldest read in flight. Numbers are unique, so a caller that sees one twice knows that
+    /// the read lasted the whole time in between.
     #[must_use]
     pub fn oldest_read(&self) -> Option<u64> {
         self.reads.lock().under_way.first().copied()

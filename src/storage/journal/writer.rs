@@ -1,4 +1,4 @@
-//! The one thread that writes: takes all that waits, writes it, syncs it once, and tells everyone.
+//! The single writer thread. It takes the queued appends, writes them, syncs once, and calls their callbacks.
 //!
 //! While it syncs, the next batch gathers. A lone record waits for nothing but its own sync.
 
@@ -22,10 +22,11 @@ pub(crate) struct Writer {
     segment: SegmentFile,
     /// Where the last record on disk ends.
     end: u64,
-    /// A write that failed may have left records before this; they must not join what is written next.
+    /// A failed write may have left records up to this offset. They must not become part of the journal through the
+    /// next write.
     remains_end: u64,
     buffer: Vec<u8>,
-    /// What there is no space for, between two turns.
+    /// The batch that ran out of space, kept for the next turn.
     stuck: Option<Unwritten>,
 }
 
@@ -54,7 +55,7 @@ impl Writer {
         self.refuse_waiting();
     }
 
-    /// Writes one batch, where anything waits; gives whether more does. Waits for nothing.
+    /// Writes one batch, if any appends are queued. Returns whether there may be more to write. Does not wait.
     pub(crate) fn turn(&mut self) -> bool {
         let Some(unwritten) = self.stuck.take().or_else(|| self.waiting_batch()) else {
             self.rest();
@@ -73,8 +74,8 @@ impl Writer {
         Some(Unwritten { batch, written: 0 })
     }
 
-    /// Writes a batch, and tells its calls. Gives it back where there is no space for all of it, as long as the journal is
-    /// open: to whoever appends, a full disk is a slow one.
+    /// Writes a batch and calls its callbacks. If it runs out of space while the journal is open, returns the batch for
+    /// a retry: to appenders, a full disk looks like a slow one.
     fn try_write(&mut self, mut unwritten: Unwritten) -> Result<(), Unwritten> {
         let outcome = self.write_batch(&mut unwritten);
         if matches!(outcome, Err(WriteError::StorageFull)) && matches!(self.shared.lock().status, Status::Open) {
@@ -84,7 +85,7 @@ impl Writer {
         Ok(())
     }
 
-    /// After the last turn: writes what waits, and refuses what came too late.
+    /// Runs after the last turn: writes the queued appends and refuses those that came too late.
     pub(crate) fn end(mut self) {
         while self.turn() {}
         if let Some(unwritten) = self.stuck.take() {
@@ -93,7 +94,7 @@ impl Writer {
         self.refuse_waiting();
     }
 
-    /// Nothing waits: proves the tail, or refuses what came after the disk had failed.
+    /// Runs when there is nothing to write: marks the tail, or refuses the appends that came after the disk failed.
     fn rest(&self) {
         let status = self.shared.lock().status.clone();
         match status {
@@ -103,7 +104,7 @@ impl Writer {
         }
     }
 
-    /// Waits for something to write; nothing once the journal is closed and all is written, or is poisoned.
+    /// Waits for the next batch. Returns `None` once the journal is poisoned, or is closed and fully written.
     fn next_batch(&mut self) -> Option<Batch> {
         let shared = self.shared.clone();
         let mut state = shared.lock();
@@ -169,7 +170,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A write into the segment has failed: where that was for want of space, makes what room can be made.
+    /// Classifies a failed write to the segment. If the disk is full, frees as much space as possible.
     fn not_written(&self, error: io::Error) -> WriteError {
         let error = WriteError::from_write(error);
         if matches!(error, WriteError::StorageFull) {
@@ -182,7 +183,7 @@ impl Writer {
         self.shared.waits.for_call(|| self.segment.file.sync_data())
     }
 
-    /// Goes on to the next segment. All of the one before is on disk, so that the header can say where it ends.
+    /// Starts the next segment. The previous one is fully durable, so the new header can record where it ends.
     fn rotate(&mut self) -> Result<(), WriteError> {
         let shared = &self.shared;
         let spare = shared.waits.for_segment(|| shared.spares.take())?;
@@ -201,7 +202,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Zeroes what a failed write left. What failed never comes back once something was appended after it.
+    /// Zeroes the remains of a failed write, so that they cannot reappear after a later append.
     fn clear_remains(&mut self) -> Result<(), WriteError> {
         if self.remains_end > self.end {
             self.shared
@@ -214,7 +215,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Tells every call of the batch how it went.
+    /// Reports the result to every call in the batch.
     fn finish(&self, Unwritten { batch, written }: Unwritten, outcome: Result<(), WriteError>) {
         let mut state = self.shared.lock();
         state.finish();
@@ -233,13 +234,13 @@ impl Writer {
             }
         }
         if matches!(failure, Some(AppendError::Closed)) {
-            // Their places lie behind a hole, which the next start would take for damage.
+            // The queued records' positions come after a hole, which the next start would mistake for corruption.
             self.refuse_waiting();
         }
     }
 
-    /// Proves, for whoever opens the journal after a crash, that all up to here was on disk. It is not synced: where it
-    /// is lost, only that proof is.
+    /// Writes a mark, which proves to crash recovery that everything before it was durable. The mark is not synced:
+    /// losing it loses only that proof.
     fn mark(&self) {
         if self.end + RECORD_HEADER_BYTES > self.segment.capacity {
             return;
@@ -250,7 +251,7 @@ impl Writer {
         }
     }
 
-    /// Once nothing more is written, refuses what came too late.
+    /// Refuses the appends that are still queued after writing has stopped.
     fn refuse_waiting(&self) {
         let (waiting, status) = {
             let mut state = self.shared.lock();
@@ -264,7 +265,7 @@ impl Writer {
         }
         if matches!(status, Status::Closed) && self.remains_end <= self.end {
             self.mark();
-            // Makes the mark last.
+            // Make the mark durable.
             if let Err(error) = self.sync() {
                 tracing::warn!(%error, "cannot sync the journal as it is closed; all of it that was acknowledged was synced");
             }
@@ -272,7 +273,7 @@ impl Writer {
     }
 }
 
-/// A panic of the writer, or of what it calls back, must not leave callers waiting.
+/// A panic in the writer or in a callback must not leave callers waiting.
 struct PoisonOnPanic(Arc<Shared>);
 
 impl Drop for PoisonOnPanic {

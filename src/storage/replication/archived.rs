@@ -1,4 +1,4 @@
-//! What an archive takes of a replica: the entries that were committed, and from time to time the whole state.
+//! Reads a replica for archiving: its committed entries, and occasionally its whole state.
 
 use std::{io, ops::RangeInclusive, time::Duration};
 
@@ -17,27 +17,26 @@ use crate::{
     types::{LogId, Payload, Snapshot},
 };
 
-/// After so long a state is asked for again, where none has come.
+/// How long to wait for a snapshot before requesting it again.
 const ASKED_AGAIN: Duration = Duration::from_secs(1);
 
 /// An entry that was committed: it never changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     pub term: u64,
-    /// Milliseconds since 1970, by that leader's clock; 0 where it is no command.
+    /// Milliseconds since 1970, by that leader's clock; 0 if the entry is not a command.
     pub time: u64,
-    /// The command, whole; none where the entry is the log's own.
+    /// The full command, or `None` for Raft's own entries.
     pub command: Option<Bytes>,
 }
 
-/// Entries one after the other.
+/// Consecutive committed entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
-    /// The index of the first of them: later than what was asked for where that is gone from here, or where only some of it
-    /// is left.
+    /// The index of the first entry. It is later than requested if the requested entry is gone or compacted.
     pub first: u64,
-    /// The term of the entry before the first; 0 where that is not known here.
+    /// The term of the entry before the first; 0 if this replica does not know it.
     pub term_before: u64,
     /// The entries.
     pub entries: Vec<LogEntry>,
@@ -49,7 +48,7 @@ pub struct Base {
     snapshot: Snapshot,
     /// Bytes of the state that were read.
     read: u64,
-    /// Of these, and of what comes before them in the file.
+    /// The checksum of the file's header and the bytes read so far.
     checksum: Checksum,
 }
 
@@ -60,8 +59,8 @@ impl Base {
         self.snapshot.meta.last_log_id.map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
-    /// Entries that the state needs, from this index on: about `limit` bytes of them, and none at the end. Those that were
-    /// given free since the state was taken are not among them.
+    /// Returns about `limit` bytes of the entries that the state needs, starting at index `from`; the result is empty
+    /// at the end. Omits entries that were freed after the state was captured.
     ///
     /// # Errors
     ///
@@ -71,13 +70,13 @@ impl Base {
         reading(move || log.needed(from, upto, limit)).await
     }
 
-    /// The next part of the state, of at most so many bytes; none at its end. The file was checked when the base began, which may
-    /// be hours ago: no part is to be relied on before the last one has come.
+    /// Returns the next part of the state, of at most `most` bytes; the result is empty at the end. The file was
+    /// verified when the base began, possibly hours ago, so do not trust any part until the last one has been returned.
     ///
     /// # Errors
     ///
-    /// The disk failed; or, in the place of the last part, the state was not read as it was written. The next base begins by
-    /// reading its file whole, which reports damage.
+    /// The disk failed; or, instead of the last part, the state's checksum does not match. The next base starts by
+    /// reading the whole file, which reports the damage.
     pub async fn next_part(&mut self, most: usize) -> io::Result<Bytes> {
         let (saved, at) = (self.snapshot.snapshot.clone(), self.read);
         let part = reading(move || saved.read(at, most)).await?;
@@ -93,8 +92,8 @@ impl Base {
 }
 
 impl<M: Machine> Group<M> {
-    /// Entries from `from` on that were committed and applied here, as their leader took them: about `limit` bytes of them.
-    /// Where the first is not here any more, or not whole, those from a later one on, or none.
+    /// Returns about `limit` bytes of committed and locally applied entries, uncompacted, starting at `from`. If that
+    /// entry is gone or compacted, the result starts later or is empty.
     ///
     /// # Errors
     ///
@@ -108,15 +107,15 @@ impl<M: Machine> Group<M> {
         reading(move || log.read_whole(found)).await
     }
 
-    /// About how many bytes of entries `committed` would give, and the first entry that is not counted. From the index
-    /// alone: nothing is read.
+    /// Returns about how many bytes of entries `committed` would return, and the first index not counted. Uses only the
+    /// index, and reads no entries.
     #[must_use]
     pub fn committed_bytes(&self, from: u64, limit: usize) -> (usize, u64) {
         self.log.whole_bytes(from..=self.applied(), limit)
     }
 
-    /// Entries from this one on stay whole, also those that the machine needs no more: they are not archived yet. Those
-    /// before it are let go of.
+    /// Retains the entries from `index` onwards in full, even if the state machine no longer needs them, because they
+    /// are not archived yet. Ends the retention of earlier ones.
     ///
     /// # Errors
     ///
@@ -133,25 +132,25 @@ impl<M: Machine> Group<M> {
         .await
     }
 
-    /// The first entry that is kept whole because it is not archived yet.
+    /// Returns the first index that is retained in full because it is not archived yet.
     #[must_use]
     pub fn held_from(&self) -> u64 {
         self.log.held_from()
     }
 
-    /// Bytes of all entries that the log took since it was opened, and of those that it had then.
+    /// Returns the bytes of all entries appended since the log was opened, plus those it had then.
     #[must_use]
     pub fn appended_bytes(&self) -> u64 {
         self.log.index().appended_bytes()
     }
 
-    /// Bytes of entries on the disk that are not archived yet. Goes through those that the log has not purged.
+    /// Returns the bytes of unarchived entries on disk. Iterates over those that the log has not purged.
     pub async fn held_bytes(&self) -> io::Result<u64> {
         let log = self.log.clone();
         blocking(move || Ok(log.held_bytes())).await
     }
 
-    /// Returns when [`Group::applied`] is this index, or a later one.
+    /// Waits until [`Group::applied`] reaches `index`.
     ///
     /// # Errors
     ///
@@ -170,7 +169,7 @@ impl<M: Machine> Group<M> {
     ///
     /// The disk failed, the replica has stopped, or it has no entry yet.
     pub async fn base(&self) -> io::Result<Base> {
-        // Openraft tells of no state that is after no entry: it would be waited for in vain.
+        // Openraft never reports a snapshot of an empty log, so the wait would not end.
         if self.refilled_to() == 0 {
             return Err(io::Error::other("the replica has no entry, and so no state"));
         }
@@ -181,8 +180,8 @@ impl<M: Machine> Group<M> {
             if last.is_some_and(|id| id.index >= wanted) {
                 break;
             }
-            // Nothing comes of it while an earlier state is written, and so it is asked for again after that. Not whenever the
-            // metrics change: to ask changes them.
+            // The request has no effect while an earlier snapshot is being written, so repeat it afterwards. Do not
+            // repeat it on every change of the metrics, because the request itself changes them.
             self.raft().trigger().snapshot().await.map_err(io::Error::other)?;
             let until = Instant::now() + ASKED_AGAIN;
             while metrics.borrow_and_update().snapshot == last {
@@ -198,10 +197,10 @@ impl<M: Machine> Group<M> {
     }
 }
 
-/// Where entries are, one after the other.
+/// The locations of consecutive entries.
 struct Whole {
     first: u64,
-    /// Where it is known without a read.
+    /// Set if it is known without a read.
     term_before: Option<u64>,
     entries: Vec<Location>,
 }
@@ -210,13 +209,13 @@ struct Whole {
 struct Location {
     index: u64,
     position: Position,
-    /// Its term and what it says, where that is in memory.
+    /// Its term and payload, if cached.
     cached: Option<(u64, Payload)>,
 }
 
 impl GroupLog {
-    /// Bytes of the records of entries, from the first of this range on, and the first that is not counted; no more are
-    /// counted once there are `limit`.
+    /// Adds up the record sizes from the start of `range` until they reach `limit`. Returns the sum and the first index
+    /// not counted.
     fn whole_bytes(&self, range: RangeInclusive<u64>, limit: usize) -> (usize, u64) {
         let index = self.index();
         let (mut bytes, mut next) = (0, *range.start());
@@ -228,7 +227,7 @@ impl GroupLog {
         (bytes, next)
     }
 
-    /// Where entries are as they were committed, from the first of this range that is here on.
+    /// Locates committed entries, starting at the first one in `range` that this replica has.
     fn find_whole(&self, range: RangeInclusive<u64>, limit: usize) -> io::Result<Whole> {
         let (from, last) = (*range.start(), *range.end());
         let index = self.index();
@@ -256,7 +255,7 @@ impl GroupLog {
         Ok(Whole { first, term_before, entries })
     }
 
-    /// The entries that are there. Blocks for reads of the disk where they are not in memory.
+    /// Reads the located entries. Blocks on disk reads for those that are not cached.
     fn read_whole(&self, Whole { mut first, mut term_before, entries: places }: Whole) -> io::Result<Committed> {
         let mut entries = Vec::with_capacity(places.len());
         for Location { index, position, cached } in places {
@@ -264,12 +263,12 @@ impl GroupLog {
                 Some(cached) => cached,
                 None => match self.read_at(index, position)? {
                     Some(entry) => (entry.log_id.leader_id.term, entry.payload),
-                    // Let go of meanwhile: what is whole ends here.
+                    // The entry was released meanwhile, so the consecutive run ends here.
                     None => break,
                 },
             };
             if matches!(&payload, Payload::Normal(command) if command.compacted) {
-                // It was let go of before it was archived, and written again with what the machine needs of it.
+                // The entry's retention ended before it was archived, and it was compacted.
                 if !entries.is_empty() {
                     break;
                 }
@@ -290,7 +289,7 @@ impl GroupLog {
         Ok(Committed { first, term_before, entries })
     }
 
-    /// The term of an entry, where that is here.
+    /// Returns the term of an entry, if this replica has it.
     fn term_of(&self, index: u64) -> io::Result<Option<u64>> {
         let Some(position) = self.index().position(index) else { return Ok(None) };
         Ok(self.read_at(index, position)?.map(|entry| entry.log_id.leader_id.term))

@@ -1,17 +1,17 @@
-//! Work that waits for the disk, off the threads that serve.
+//! Runs disk I/O off the serving threads.
 
 use std::io;
 
 use crate::task;
 
-/// Does the work on a thread for such, and gives its result.
+/// Runs `work` on a blocking thread and returns its result.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     task::blocking(work).await.map_err(io::Error::other)?
 }
 
-/// For tests of what must be done on such a thread: they have only one, which they can keep busy.
+/// Helps to test that work runs on a blocking thread. The runtime has only one, which a test can keep busy.
 #[cfg(test)]
 pub(crate) mod one_thread {
     use std::sync::mpsc;
@@ -23,7 +23,8 @@ pub(crate) mod one_thread {
         runtime.unwrap().block_on(test);
     }
 
-    /// Whether this waits while the thread is busy. One that is free may be done before anybody looks.
+    /// Returns whether `by` stays pending while the blocking thread is busy. An idle thread might finish before the
+    /// check.
     pub(crate) fn is_waited_for(by: impl Future) -> bool {
         let (_busy, freed) = mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || freed.recv());

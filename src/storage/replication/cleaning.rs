@@ -1,49 +1,49 @@
-//! How many of the oldest segments are emptied, so that the journal takes about what is needed of it.
+//! Decides how many of the oldest segments to clean, so that the journal's size stays close to the data needed.
 //!
-//! Only the oldest segments of a journal can go: what is needed of them is written again at its end, and comes to be among the
-//! oldest only when all of the journal that there was has gone. By then everything that was of no use is free. So where no
-//! segment is emptied before more of the journal is of no use than is needed, at most one byte is written again for each that
-//! is freed; where there is little room, at most four.
+//! Only a journal's oldest segments can be deleted. Their needed records are rewritten at its end, and become the
+//! oldest again only after the whole earlier journal, with all its garbage, is gone. So if cleaning starts only when
+//! garbage exceeds needed data, it rewrites at most one byte per byte freed; when space is low, at most four.
 //!
-//! What is needed is what the machines count, which leaves out a little of how messages lie in their entries. Were that ever
-//! much, cleaning would never be done: so it writes no more than that many times what others have written, whatever is counted.
-//! Nobody writes where publishers wait, and yet what is consumed or purged then has to go: so what is needed no more adds to what
-//! cleaning may write, and what is in the way of records that were released, which is no estimate, is written in any case.
+//! The state machines estimate the needed bytes, omitting a little of the overhead of messages within entries. If that
+//! error were large, cleaning would never finish. So whatever the estimate, its write budget is that same factor times
+//! the bytes that others have written. Under backpressure nobody writes, but consumed or purged messages must still be
+//! freed. So bytes that are no longer needed add to the budget, and records that block the deletion of released ones,
+//! which are counted exactly, are rewritten regardless.
 //!
-//! No segment is free before all groups, one after the other, have written again what they need of it, and that takes room. Where
-//! publishers wait for room it is the oldest segment alone that is emptied: what takes the last room wedges a node for good.
-//! In the last segment that the disk has room for, even that is done only where all of it fits.
+//! A segment is free only after every group in turn has rewritten its needed records, which takes space. Under
+//! backpressure only the oldest segment is cleaned, because using up the last space wedges a node permanently. In the
+//! last segment that the disk has space for, even that is done only if everything fits.
 
 use ferrymq_journal::SegmentUse;
 
-/// So many segments' worth may be of no use, however little is needed.
+/// The garbage that is tolerated, in segments, however little data is needed.
 const USELESS_SEGMENTS: u64 = 6;
-/// Where there is little room.
+/// The garbage that is tolerated, in segments, when space is low.
 const FEWEST_USELESS_SEGMENTS: u64 = 1;
-/// Bytes that are written again for each that is freed, at most, where there is little room.
+/// The maximum bytes rewritten per byte freed when space is low.
 const MOST_WRITTEN_AGAIN: u64 = 4;
 
-/// What is known of a journal.
+/// The figures of a journal that cleaning decides by.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Journal {
-    /// Bytes of it that somebody needs.
+    /// The bytes that are still needed.
     pub(crate) needed: u64,
-    /// Bytes by which that is less than the most that it has been.
+    /// How far `needed` is below its peak, in bytes.
     pub(crate) fallen: u64,
-    /// Bytes that are free on its disk, where that is known.
+    /// The free bytes on its disk, if known.
     pub(crate) room: Option<u64>,
-    /// Publishers wait for more of them.
+    /// Whether publishers are waiting for space.
     pub(crate) is_short: bool,
-    /// Bytes that its newest segment still takes.
+    /// The bytes left in its newest segment.
     pub(crate) left: u64,
     /// Bytes that were written by cleaning.
     pub(crate) written_again: u64,
-    /// Bytes that were written by others, and those that there were before.
+    /// The bytes written other than by cleaning, plus those present at startup.
     pub(crate) written: u64,
 }
 
 impl Journal {
-    /// Segments before this one are to be emptied; 0 where none is.
+    /// Returns the segment before which all segments should be cleaned, or 0 for none.
     pub(crate) fn clean_before(&self, segments: &[SegmentUse]) -> u64 {
         let Some((newest, sealed)) = segments.split_last() else { return 0 };
         let useless = segments.iter().map(|segment| segment.bytes).sum::<u64>().saturating_sub(self.needed);
@@ -53,8 +53,8 @@ impl Journal {
         let may_stay = (self.needed / times).max(newest.capacity.saturating_mul(fewest));
         let may_write =
             self.written.saturating_add(self.fallen).saturating_mul(times).saturating_sub(self.written_again);
-        // As many as have that much together, for all of it may be in them: what comes faster is cleaned faster. No more than may
-        // be written: what went beyond that would be missing from what the next purge allows.
+        // Clean enough segments to add up to the surplus, since they may hold all of it: cleaning thus keeps pace with
+        // the garbage. Stay within the write budget, because any excess would reduce what the next purge allows.
         let mut surplus = useless.saturating_sub(may_stay).min(may_write);
         let cleaned = sealed.iter().take_while(|segment| {
             let goes = surplus > 0;
@@ -64,21 +64,22 @@ impl Journal {
         cleaned.last().or_else(|| self.in_the_way(sealed)).map_or(0, |last| last.segment + 1)
     }
 
-    /// Whether nothing is cleaned, and a segment's worth or more would be freed were only so many bytes `needed`. Less is not worth
-    /// it: cleaning stops just where it does not pay, so that any byte less would begin it again.
+    /// Returns whether cleaning is idle, but would free at least a segment's worth if only `needed` bytes were needed.
+    /// Less is not worthwhile: cleaning stops exactly at break-even, so a single byte less would restart it.
     pub(crate) fn pays_only_with(&self, needed: u64, segments: &[SegmentUse]) -> bool {
         let needed = needed.saturating_add(segments.last().map_or(0, |newest| newest.capacity));
         self.clean_before(segments) == 0 && Self { needed, ..*self }.clean_before(segments) > 0
     }
 
-    /// The oldest segment, where publishers wait and enough was released from it up to some other one. What consumers settle takes
-    /// room, too: on a large disk more than is left, before enough of all the journal is of no use.
+    /// Returns the oldest segment if publishers are waiting and enough was released between it and some later segment.
+    /// Settlements take space too: on a large disk they would use up what is left before enough of the whole journal is
+    /// garbage.
     ///
-    /// Less than a segment is never enough: consumers may be at the oldest one, and what they take from the journal's end instead
-    /// frees nothing.
+    /// Less than a segment is never enough: consumers may be working on the oldest one, and consuming those messages
+    /// from the journal's end instead frees nothing.
     ///
-    /// In the last segment, what is live of it may take half of what is left, and is not taken to shrink: consumers need the rest
-    /// meanwhile, and for good where something else holds the oldest segment.
+    /// In the last segment, the oldest segment's live bytes may take half of the space left, and are not assumed to
+    /// shrink. Consumers need the rest meanwhile, and permanently if something else pins the oldest segment.
     fn in_the_way<'a>(&self, sealed: &'a [SegmentUse]) -> Option<&'a SegmentUse> {
         let oldest = sealed.first()?;
         let fits = self.room.is_some_and(|room| room >= oldest.capacity || oldest.live_bytes <= self.left / 2);
@@ -92,15 +93,16 @@ impl Journal {
     }
 }
 
-/// Bytes of records as they lie in the oldest segment, and as they would be written again.
+/// The size of records in the oldest segment, before and after rewriting.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Again {
     pub(crate) read: u64,
     pub(crate) written: u64,
 }
 
-/// Whether the `live` bytes of a segment fit into `left`. Of those that were `passed` over it is known what they come to; all
-/// others are taken to shrink as much as `these`: entries are live as a whole, however few of their messages are.
+/// Returns whether a segment's `live` bytes fit into `left` after compaction. The compacted size of the skipped
+/// records, `passed`, is known. All others are assumed to shrink by the same ratio as `these`: an entry counts as fully
+/// live, however few of its messages are.
 pub(crate) fn all_fits(live: u64, these: Again, passed: Again, left: u64) -> bool {
     let others = live.saturating_sub(passed.read).max(these.read);
     let fits = |left: u64| others.saturating_mul(these.written) <= left.saturating_mul(these.read);

@@ -6,22 +6,23 @@ use tokio::time::Instant;
 
 use crate::task;
 
-/// A time of day has jumped that is so many milliseconds off what has passed.
+/// The wall clock has jumped if it differs from the elapsed time by this many milliseconds.
 const JUMP: u64 = 1000;
 /// Milliseconds by which a time from elsewhere may be ahead of the clock.
 const BELIEVED_AHEAD: u64 = 10_000;
 
-/// A clock that was compared with others. The default is this machine's, whatever that says.
+/// A clock that was calibrated against others. The default is this machine's clock, uncorrected.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Clock {
     /// By how many milliseconds it is ahead of this machine's.
     ahead: i64,
-    /// What it said when it was compared, and when that was by a clock that nobody sets.
+    /// Its reading at calibration, and the monotonic time of that moment.
     compared: Option<(u64, Instant)>,
 }
 
 impl Clock {
-    /// One that is so many milliseconds ahead of this machine's, which says `own` now, and does not jump with that.
+    /// Creates a clock that is `ahead` milliseconds ahead of this machine's and ignores its jumps. `own` is this
+    /// machine's current time.
     #[must_use]
     pub fn ahead_of(own: u64, ahead: i64) -> Self {
         Self { ahead, compared: Some((own.saturating_add_signed(ahead), Instant::now())) }
@@ -32,7 +33,7 @@ impl Clock {
         let time = task::time_of_day().saturating_add_signed(self.ahead);
         let Some((then, at)) = self.compared else { return time };
         let steady = then.saturating_add(u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX));
-        // That one is rounded twice: by it, what comes right after a moment could seem to be before it.
+        // Prefer `time`: `steady` is rounded twice, so an event right after a moment could appear to precede it.
         if time.abs_diff(steady) < JUMP { time } else { steady }
     }
 }

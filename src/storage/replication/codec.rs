@@ -1,5 +1,5 @@
-//! Entries, votes and messages as bytes. These are on disks and between versions: numbers never change their meaning, and
-//! what is new gets a new number.
+//! The encoding of entries, votes and messages. It is stored on disk and exchanged between versions, so a tag never
+//! changes its meaning, and anything new gets a new tag.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::types::{
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
-/// A command of which only what the machine needs is left.
+/// A compacted command: only the parts that the state machine needs are left.
 const DISTILLED: u8 = 3;
 /// Bytes of an entry in front of its command: term, kind and time.
 pub(crate) const COMMAND_HEAD_BYTES: u64 = 8 + 1 + 8;
@@ -82,7 +82,7 @@ fn put_count(out: &mut impl Write, count: usize) {
     out.write_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 
-/// The front of an entry, and its command's bytes, which follow it: so that they need not be copied together.
+/// Encodes an entry as a header and the command bytes that follow it, separately to avoid a copy.
 pub(crate) fn entry_parts(entry: &Entry) -> (Bytes, Bytes) {
     let mut head = BytesMut::with_capacity(32);
     head.write_u64(entry.log_id.leader_id.term);
@@ -105,7 +105,7 @@ pub(crate) fn entry_parts(entry: &Entry) -> (Bytes, Bytes) {
     (head.freeze(), body)
 }
 
-/// The entry at this index, from the two parts one after the other.
+/// Decodes the entry at `index` from its concatenated header and command.
 pub(crate) fn take_entry(index: u64, bytes: Bytes) -> Result<Entry, Malformed> {
     let mut from = Reader::new(bytes);
     let term = from.u64("entry term")?;
@@ -120,7 +120,7 @@ pub(crate) fn take_entry(index: u64, bytes: Bytes) -> Result<Entry, Malformed> {
     Ok(Entry { log_id: log_id(term, index), payload })
 }
 
-/// An entry's record with only what is needed of its command, which it says of itself from then on.
+/// Returns `record` with its command passed through `compact`, and marked as compacted if that changed it.
 pub(crate) fn with_command(
     index: u64,
     record: Bytes,
@@ -139,7 +139,7 @@ pub(crate) fn with_command(
     Ok(out.freeze())
 }
 
-/// The term of an entry of which only the front is at hand.
+/// Reads an entry's term from a prefix of its record.
 pub(crate) fn entry_term(front: &[u8]) -> Result<u64, Malformed> {
     let short = Malformed::Short { field: "entry term", wanted: 8, left: front.len() };
     front.first_chunk().map(|term| u64::from_le_bytes(*term)).ok_or(short)

@@ -1,4 +1,4 @@
-//! Damage: something that was on this node's disk is not there any more as it was written.
+//! Damage: data on this node's disk that is lost or corrupt.
 
 use std::{
     error::Error,
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{snapshot::SnapshotError, types::GroupId};
 
-/// Something on the disk that is not what was written there.
+/// Lost or corrupt data on the disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
@@ -24,7 +24,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// What a read of the journal found, where that is damage.
+    /// Converts a journal read error, if it means damage.
     fn of_read(error: &ReadError) -> Option<Self> {
         let ReadError::Damaged { path, offset, .. } = error else { return None };
         Some(Self { path: path.clone(), offset: *offset, problem: error.to_string() })
@@ -33,7 +33,7 @@ impl Damage {
 
 type OnDamage = Box<dyn Fn(&Damage) + Send + Sync>;
 
-/// Tells the node that its disk failed, or lost something: nothing can be promised any more, and the process must end.
+/// Notifies the node that its disk failed or lost data. No guarantee holds after that, and the process must exit.
 #[derive(Clone)]
 pub(crate) struct Failure {
     tell: watch::Sender<Option<String>>,
@@ -51,17 +51,18 @@ impl Failure {
 
     /// Only the first call counts.
     pub(crate) fn on_damage(&self, note: OnDamage) {
-        // The one who opened the store.
+        // The first caller is the one that opened the store.
         let _ = self.on_damage.set(note);
     }
 
-    /// The disk is well, and the node cannot go on all the same.
+    /// Reports that the node cannot continue although its disk is healthy.
     pub(crate) fn give_up(&self, reason: &str) {
         tracing::error!(reason, "this broker does not go on");
         self.tell.send_replace(Some(reason.to_owned()));
     }
 
-    /// A replica has stopped by an error, and nobody would start it again. What was told before says better why.
+    /// Reports that a replica stopped with an error; nothing would restart it. An earlier report is kept, because it
+    /// explains the cause better.
     pub(crate) fn stopped(&self, group: GroupId, reason: &str) {
         let is_told = self.tell.borrow().is_some();
         if !is_told {
@@ -76,14 +77,14 @@ impl Failure {
         }
     }
 
-    /// What a read of the journal found.
+    /// Reports a journal read error, if it means damage.
     pub(crate) fn read(&self, error: &ReadError) {
         if let Some(damage) = Damage::of_read(error) {
             self.damage(&damage);
         }
     }
 
-    /// Something that is needed cannot be read. Damage was told by the journal already.
+    /// Reports that a needed record is unreadable. Skips damage, which the journal has already reported.
     pub(crate) fn unreadable(&self, error: &ReadError) {
         if Damage::of_read(error).is_none() {
             tracing::error!(error = error as &dyn Error, "the journal cannot be read");
@@ -91,13 +92,13 @@ impl Failure {
         }
     }
 
-    /// A snapshot cannot be written. Its replica has stopped by that, and nobody would start it again.
+    /// Reports that a snapshot cannot be written. That has stopped its replica, and nothing would restart it.
     pub(crate) fn unwritable(&self, path: &Path, error: &io::Error) {
         tracing::error!(path = %path.display(), error = error as &dyn Error, "a snapshot cannot be written");
         self.tell.send_replace(Some(format!("snapshot {} cannot be written: {error}", path.display())));
     }
 
-    /// The same where it cannot be read. Damage was told already.
+    /// Reports that a snapshot cannot be read. Skips damage, which was already reported.
     pub(crate) fn unreadable_snapshot(&self, error: &SnapshotError) {
         if error.damage().is_none() {
             tracing::error!(error = error as &dyn Error, "a snapshot cannot be read");
@@ -105,7 +106,7 @@ impl Failure {
         }
     }
 
-    /// What lay there is lost, and with it the state of a group. Snapshot and log have it: the next start finds it there.
+    /// Reports a lost page, which invalidates a group's state. The next start rebuilds that from snapshot and log.
     pub(crate) fn lost_page(&self, path: &Path, offset: u64, error: &io::Error) {
         tracing::error!(path = %path.display(), offset, error = error as &dyn Error, "a page is lost");
         self.tell.send_replace(Some(format!("{} at {offset} is not as it was written: {error}", path.display())));
@@ -117,7 +118,7 @@ impl Failure {
         }
     }
 
-    /// It is noted first, so that the next start knows of it.
+    /// Records the damage before reporting it, so that the next start knows of it.
     fn damage(&self, damage: &Damage) {
         tracing::error!(path = %damage.path.display(), offset = damage.offset, problem = damage.problem, "data is damaged");
         if let Some(note) = self.on_damage.get() {

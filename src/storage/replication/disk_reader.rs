@@ -1,7 +1,7 @@
-//! Threads that read much of the disk, so that those that serve do not wait for it.
+//! Dedicated threads for bulk disk reads, so that serving threads do not wait for the disk.
 //!
-//! What one has read is let go of by other threads, and an allocator gets such memory back when the thread that it came from
-//! asks for more. Many threads that read now and then would each keep theirs: so it is one for all of a kind.
+//! Other threads free the buffers that a reader allocates, and the allocator reclaims such memory when the allocating
+//! thread asks for more. Many occasional readers would each retain theirs, so there is one thread per kind of read.
 
 use std::{
     io,
@@ -14,12 +14,12 @@ use std::{
 
 use tokio::sync::{Semaphore, oneshot};
 
-/// Reads that are done in turn, and are with the thread at a time: enough that it has the next one when it is done with one.
+/// The maximum number of `read_in_turn` jobs handed to the thread: enough that the next is ready when it finishes one.
 const TURNS: usize = 8;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Reads, one thing after the other. Ends when it is dropped.
+/// A thread that runs reads sequentially. Ends when this is dropped.
 pub struct DiskReader {
     jobs: Sender<Job>,
     turns: Arc<Semaphore>,
@@ -30,14 +30,14 @@ impl DiskReader {
     ///
     /// # Errors
     ///
-    /// The system has no thread for it.
+    /// The system cannot create the thread.
     pub fn start(name: &str) -> io::Result<Self> {
         let (jobs, waiting) = mpsc::channel::<Job>();
         thread::Builder::new().name(name.to_owned()).spawn(move || waiting.into_iter().for_each(|job| job()))?;
         Ok(Self { jobs, turns: Arc::new(Semaphore::new(TURNS)) })
     }
 
-    /// Does this behind what it was given before. Never blocks.
+    /// Queues `job` after the earlier ones. Never blocks.
     pub fn read(&self, job: impl FnOnce() + Send + 'static) {
         #[cfg(feature = "simulation")]
         if crate::simulation::Process::current().is_some() {
@@ -48,13 +48,13 @@ impl DiskReader {
         let _ = self.jobs.send(Box::new(job));
     }
 
-    /// Does this when it is its turn, and gives what came of it. For what clients ask, who may be any number: who gives up
-    /// before its turn leaves nothing behind, and [`DiskReader::read`] waits for few of them.
+    /// Waits for a turn, runs `work` and returns its result. For client requests, whose number is unbounded: a caller
+    /// that gives up before its turn leaves nothing queued, and [`DiskReader::read`] waits behind only a few of them.
     pub async fn read_in_turn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let turn = self.turns.clone().acquire_owned().await.ok()?;
         let (tell, told) = oneshot::channel();
         self.read(move || {
-            // Whoever asked may have gone.
+            // The caller may have given up.
             let _ = tell.send(work());
             drop(turn);
         });
@@ -62,7 +62,7 @@ impl DiskReader {
     }
 }
 
-/// Reads what goes elsewhere as it is: to an archive, or to another replica with a snapshot.
+/// Runs a read of data that is forwarded unchanged: to an archive, or to another replica with a snapshot.
 pub(crate) async fn reading<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     static READER: OnceLock<DiskReader> = OnceLock::new();
     #[cfg(feature = "simulation")]
@@ -72,7 +72,7 @@ pub(crate) async fn reading<T: Send + 'static>(work: impl FnOnce() -> io::Result
     }
     let reader = match READER.get() {
         Some(reader) => reader,
-        // Of two that start one, one ends again.
+        // If two callers race to start the thread, the extra one ends again.
         None => {
             let started = DiskReader::start("bulk-reader")?;
             READER.get_or_init(|| started)
@@ -80,7 +80,7 @@ pub(crate) async fn reading<T: Send + 'static>(work: impl FnOnce() -> io::Result
     };
     let (done, result) = oneshot::channel();
     reader.read(move || {
-        // Nobody waits for it any more where this fails.
+        // This fails only if the caller has stopped waiting.
         let _ = done.send(work());
     });
     result.await.map_err(io::Error::other)?

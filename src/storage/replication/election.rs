@@ -1,12 +1,12 @@
 //! Elections on slow disks.
 //!
-//! An election takes four syncs, one after the other: the candidate's vote, a voter's, and both once more when it is won. The
-//! times of [`Timing`](crate::Timing) are those of quick disks, and would have the next term begin before that. So the answer to
-//! a vote is waited for much longer, and a replica that has voted is patient for as long as its own disk suggests: it neither
-//! asks for a pre-vote nor grants one. On a quick disk that is over before anybody would ask.
+//! An election takes four sequential syncs: the candidate's vote, a voter's, and both again once it is won. The
+//! timeouts in [`Timing`](crate::Timing) suit fast disks, and would start the next term before that. So a vote request
+//! has a much longer timeout, and a replica that has voted is *patient* for a time based on its own disk's latency: it
+//! neither requests nor grants a pre-vote. On a fast disk that time ends before anybody would ask.
 //!
-//! A replica also saves the vote of a candidate that it has refused, when it hears of that term in an answer. That is no reason
-//! for patience: where the candidate wins all the same, a majority has voted, and is patient.
+//! A replica also saves the vote of a candidate that it has rejected, when it learns of that term from a response. That
+//! does not make it patient: if the candidate wins anyway, a majority has voted and is patient.
 
 use std::{
     io,
@@ -18,32 +18,32 @@ use tokio::time::Instant;
 
 use crate::types::Vote;
 
-/// How long the answer to a vote is waited for, and the longest that a replica is patient. Who waits for an answer may begin
-/// the next term all the same, so a voter that is gone holds up nothing.
+/// The timeout of a vote request, and the longest that a replica is patient. A waiting candidate may still start the
+/// next term, so a dead voter delays nothing.
 pub(crate) const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Syncs that an election takes.
 const SYNCS: u32 = 4;
 
-/// Until when a replica leaves time to the election that it has voted in. Clones are the same.
+/// Tracks how long a replica lets the election that it voted in run undisturbed. Clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct Patience(Arc<Mutex<Votes>>);
 
 #[derive(Default)]
 struct Votes {
-    /// The last one that was saved, and until when its election is left time.
+    /// The last saved vote, and the end of the patience for its election.
     saved: Option<(Vote, Instant)>,
-    /// The last one that a candidate has asked for in vain, before it was saved or after.
+    /// The last vote that was denied to a candidate, whether before or after it was saved.
     refused: Option<Vote>,
 }
 
 impl Patience {
-    /// A vote is on the disk now, which took so long.
+    /// Records that `vote` is durable. `took` is how long saving it took.
     pub(crate) fn saved(&self, vote: Vote, took: Duration) {
         let until = Instant::now() + took.saturating_mul(SYNCS).min(VOTE_TIMEOUT);
         self.votes().saved = Some((vote, until));
     }
 
-    /// A candidate has asked for this vote, and has not got it.
+    /// Records that a candidate was denied `vote`.
     pub(crate) fn refused(&self, vote: Vote) {
         self.votes().refused = Some(vote);
     }

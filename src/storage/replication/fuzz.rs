@@ -1,4 +1,4 @@
-//! Any bytes as what replicas tell each other and keep, for `cargo xtask fuzz`.
+//! Fuzz targets for `cargo xtask fuzz`: treat arbitrary bytes as the messages and stored data of replicas.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -13,14 +13,14 @@ use crate::{
     types::{Command, Entry, Membership, Payload, SnapshotMeta, StoredMembership, log_id, vote},
 };
 
-/// Of the entry that the bytes are taken for: it is not within them.
+/// The index of the decoded entry. An entry's encoding does not contain its index.
 const INDEX: u64 = 7;
-/// What a snapshot begins with, behind its checksum: that it is one, and its format.
+/// The magic number and format version that follow a snapshot's checksum.
 const SNAPSHOT_HEAD: &[u8] = b"SFMQ\x01";
 
-/// Reads these bytes as an entry, and as each message between replicas.
+/// Decodes `input` as an entry, and as each kind of message between replicas.
 ///
-/// Panics where one that could be read is not read again as it was written.
+/// Panics if a decoded value does not survive a round trip.
 pub fn read(input: &Bytes) {
     if let Ok(entry) = codec::take_entry(INDEX, input.clone()) {
         assert_eq!(codec::entry_term(input), Ok(entry.log_id.leader_id.term));
@@ -50,7 +50,7 @@ pub fn read(input: &Bytes) {
     there_and_back(input, codec::take_vote_response, codec::vote_response);
 }
 
-/// Entries of each kind, and the message that brings them to other replicas.
+/// Returns an entry of each kind, and the append request that replicates them.
 #[must_use]
 pub fn messages() -> Vec<Bytes> {
     let command = Command::whole(17, Bytes::from_static(b"command"));
@@ -68,7 +68,8 @@ pub fn messages() -> Vec<Bytes> {
     messages
 }
 
-/// The state in a snapshot that has these bytes behind what each begins with, and the right checksum. The directory is there.
+/// Writes a snapshot file of a valid checksum, the fixed prefix and `input`, and returns its state. `directory` must
+/// exist.
 #[must_use]
 pub fn snapshot(disk: &dyn Disk, directory: &Path, input: &[u8]) -> Option<StateReader> {
     let covered = [SNAPSHOT_HEAD, input].concat();
@@ -80,7 +81,7 @@ pub fn snapshot(disk: &dyn Disk, directory: &Path, input: &[u8]) -> Option<State
     Some(StateReader::new(snapshot.snapshot))
 }
 
-/// What [`snapshot()`] reads as one of this state.
+/// Returns input that [`snapshot()`] reads as a snapshot of `state`.
 #[must_use]
 pub fn snapshot_of(state: &[u8]) -> Vec<u8> {
     let last_membership = StoredMembership::new(Some(log_id(1, 1)), members());
@@ -105,7 +106,7 @@ fn written(write: impl FnOnce(&mut BytesMut)) -> Bytes {
     out.freeze()
 }
 
-/// What can be read is written, and read again as the same.
+/// Checks that `input`, if it decodes, survives a round trip.
 fn there_and_back<T>(input: &Bytes, read: impl Fn(Bytes) -> Result<T, Malformed>, write: impl Fn(&T) -> Bytes) {
     let Ok(value) = read(input.clone()) else { return };
     let written = write(&value);

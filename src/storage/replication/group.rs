@@ -1,4 +1,4 @@
-//! One replica of one shard: how it is opened, takes commands, and ends. All else that may be asked of it is below `group/`.
+//! One replica of one shard: opening, proposing commands, and stopping. Its other operations are in `group/`.
 
 mod members;
 mod requests;
@@ -50,13 +50,13 @@ use crate::{
 /// How quickly a group notices that a member is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// How often a leader tells that it is there. The library looks at its clocks five times as often, in every group:
-    /// that is most of what an idle node does.
+    /// The interval between a leader's heartbeats. Openraft checks its timers five times as often, in every group,
+    /// which is most of an idle node's work.
     pub heartbeat: Duration,
-    /// The least and the most time, more than `heartbeat`, after which a replica wants to lead once its leader's lease
-    /// has ended. The lease is the most of it, from the last heartbeat on. Slow disks get more: see `election.rs`.
+    /// The minimum and maximum election timeout, both longer than `heartbeat`, counted from the end of the leader's
+    /// lease. The lease lasts for the maximum, from the last heartbeat. Slow disks get more time: see `election.rs`.
     pub election: (Duration, Duration),
-    /// How long a new voter is waited for that is away.
+    /// How long to wait for a new voter that is unreachable.
     pub away: Duration,
 }
 
@@ -70,17 +70,17 @@ impl Default for Timing {
     }
 }
 
-/// Why a command was not taken.
+/// Why a command was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node leads, or none. It is not known whether the command takes effect: it may, where its entry was
-    /// already under way.
+    /// This node is not the leader. The outcome is unknown: the command may still take effect if its entry was already
+    /// in flight.
     #[error("another replica leads this shard")]
     NotLeader,
     /// The group has stopped.
     #[error("this replica has stopped: {0}")]
     Stopped(String),
-    /// It does not fit into a segment of the journal. It has no effect, and to propose it again does not help.
+    /// The command does not fit into a journal segment. It has no effect, and retrying does not help.
     #[error("a command of {bytes} bytes is larger than the {most} that the journal takes")]
     TooLarge {
         /// Bytes of the command.
@@ -90,7 +90,7 @@ pub enum ProposeError {
     },
 }
 
-/// A command that was taken, and waits to be committed and applied here.
+/// An accepted command that waits to be committed and applied here.
 pub struct Pending(OneshotReceiverOf<Types, ClientWriteResult<Types>>);
 
 impl Pending {
@@ -119,32 +119,33 @@ pub struct Group<M: Machine> {
     snapshot: SnapshotFile,
     pub(crate) store: Arc<Store>,
     leadership: watch::Receiver<Leadership>,
-    /// What others have asked, and openraft has not answered.
+    /// Requests from other replicas that openraft has not answered.
     unanswered: Unanswered,
-    /// After how long a heartbeat or a pre-vote is given up. Its sender has done so long before.
+    /// The timeout for answering a heartbeat or pre-vote. Its sender has given up long before.
     stale_after: Duration,
-    /// A snapshot that comes in by pieces.
+    /// The snapshot being received.
     incoming: Mutex<Incoming>,
-    /// Snapshots that are on their way to others.
+    /// The snapshots in flight to other replicas.
     outgoing: Outgoing,
-    /// Held while the log is kept short, and while some of it is written again.
+    /// Held while the log is shortened or entries are rewritten.
     upkeep: tokio::sync::Mutex<Upkeep>,
-    /// The last index that was asked to be purged.
+    /// The highest index for which a purge was requested.
     purged_to: AtomicU64,
-    /// What commands are stamped by.
+    /// The clock that timestamps commands.
     clock: Mutex<Clock>,
     latest: LatestTime,
-    /// How long a new voter is waited for that is away.
+    /// How long to wait for a new voter that is unreachable.
     away: Duration,
-    /// The voters that this leader is about to write into its log, for as long as that change is under way.
+    /// The voters that this leader is about to write into its log, while that change is in progress.
     coming: Mutex<Weak<BTreeSet<NodeId>>>,
-    /// Held while this leader makes itself the only voter, and while it begins to hand over: the two exclude each other.
+    /// Held while this leader makes itself the only voter, and while it starts a leadership transfer: the two exclude
+    /// each other.
     alone_or_handing_over: tokio::sync::Mutex<()>,
 }
 
 impl<M: Machine> Group<M> {
-    /// Opens this node's replica of a group from its store. [`Group::view`] has the members that it knows from the first
-    /// moment on: one that has none may be taken for new.
+    /// Opens this node's replica of a group from its store. [`Group::view`] has the known members as soon as this
+    /// returns, because a replica without members may be treated as new.
     ///
     /// # Errors
     ///
@@ -177,13 +178,13 @@ impl<M: Machine> Group<M> {
             election_timeout_min: millis(timing.election.0),
             election_timeout_max: millis(timing.election.1),
             enable_pre_vote: Some(true),
-            // One that led before it was stopped would lead again in the same term, with a machine that has not applied
-            // all of that term, and without the hand-outs that others take for granted in that term.
+            // A restarted leader would otherwise resume in the same term, with a state machine that has not applied all
+            // of that term, and without the deliveries that other nodes rely on in that term.
             enable_leader_restore: Some(false),
-            // A replica that lost the end of its log to its disk is filled again; without this its leader would panic.
+            // Lets a replica whose disk lost the end of its log catch up again; without this its leader would panic.
             allow_log_reversion: Some(true),
             snapshot_policy: SnapshotPolicy::Never,
-            // Purged by `upkeep` alone, so that nobody takes back what it has asked for.
+            // Only `upkeep` purges, so that nothing overrides its requests.
             max_in_snapshot_log_to_keep: u64::MAX,
             max_payload_entries: 64,
             replication_lag_threshold: u64::MAX,
@@ -211,7 +212,7 @@ impl<M: Machine> Group<M> {
             log.set_opening(false);
             let raft = Arc::new(raft.map_err(io::Error::other)?);
             Self::tick_only_while_it_goes_on(&raft, &log, &unanswered);
-            // Openraft tells of no members until its task has run, which it has once it answers anything.
+            // Openraft reports no members until its task has run. Any response proves that it has.
             raft.is_initialized().await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(raft)
         }
@@ -219,7 +220,7 @@ impl<M: Machine> Group<M> {
         let raft = match begun {
             Ok(raft) => raft,
             Err(error) => {
-                // Nothing of it runs: it may be opened again, with its votes and all else that it has.
+                // Nothing is running, so the replica can be reopened with its votes and all its other data.
                 store.give_back(id, log);
                 return Err(error);
             }
@@ -255,8 +256,8 @@ impl<M: Machine> Group<M> {
         Ok(group)
     }
 
-    /// Tells who leads, and ends the node where the replica stops by an error. Not where that is a command of a newer version: a
-    /// single wrong one would end all nodes that have the group.
+    /// Publishes leadership changes, and stops the node if the replica stops with an error. The exception is a command
+    /// from a newer version: a single bad one would stop every node that hosts the group.
     fn watch(
         id: GroupId,
         raft: &Raft<Types, Host<M>>,
@@ -285,12 +286,13 @@ impl<M: Machine> Group<M> {
         leadership
     }
 
-    /// Stops openraft's ticks while it waits for a vote, or is stuck, neither of which has a limit. It may take nothing out of its
-    /// channel meanwhile, and then it sends to that itself, or its worker does: were that full of ticks, it would wait for good.
-    /// And one that is stuck is given no heartbeats, so it would ask for pre-votes beside a leader that is well.
+    /// Pauses openraft's ticks while it saves a vote or is stuck, neither of which has a time limit. It may not drain
+    /// its channel meanwhile, and afterwards it or its worker sends to that channel, which would deadlock if it were
+    /// full of ticks. A stuck replica also gets no heartbeats, so it would request pre-votes although the leader is
+    /// healthy.
     fn tick_only_while_it_goes_on(raft: &Arc<Raft<Types, Host<M>>>, log: &GroupLog, unanswered: &Unanswered) {
         let (raft, mut saves_vote, mut count) = (Arc::downgrade(raft), log.saves_vote.subscribe(), unanswered.watch());
-        // One may be under way already.
+        // Openraft may already be saving a vote.
         saves_vote.mark_changed();
         task::spawn(async move {
             loop {
@@ -307,8 +309,8 @@ impl<M: Machine> Group<M> {
         });
     }
 
-    /// Lets a replica that forgot want to lead once it has as much as it had. What it is filled with until then names the members
-    /// of before it left, among whom its own vote may make a majority.
+    /// Enables elections for a replica that forgot its log, once it has caught up to that log's end. Until then its log
+    /// has the membership from before it left, in which its own vote may make a majority.
     fn elect_once_filled(self: &Arc<Self>) {
         let (this, mut metrics) = (Arc::downgrade(self), self.raft.metrics());
         task::spawn(async move {
@@ -328,12 +330,12 @@ impl<M: Machine> Group<M> {
         self.id
     }
 
-    /// The machine, locked; not to be held across anything that waits.
+    /// Locks the state machine. Do not hold the guard across anything that waits.
     pub fn machine(&self) -> MutexGuard<'_, M> {
         lock(&self.machine)
     }
 
-    /// Who leads, now and from now on.
+    /// Subscribes to leadership changes.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
@@ -345,19 +347,20 @@ impl<M: Machine> Group<M> {
         self.log.index().is_pristine()
     }
 
-    /// Whether this replica has no entries, and none that were purged. It may have voted, or have forgotten what it had.
+    /// Returns whether this replica has no entries and has purged none. It may have voted, or have forgotten its log.
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.log.index().is_blank()
     }
 
-    /// Whether this replica forgot its log, and is not filled as far again: the members that it knows are of before it left.
+    /// Returns whether this replica forgot its log and has not caught up to that log's end. Its membership is then from
+    /// before it left.
     #[must_use]
     pub fn has_less_than_it_had(&self) -> bool {
         self.log.index().has_less_than_it_had()
     }
 
-    /// Commands are stamped by this clock from now on.
+    /// Sets the clock that timestamps commands.
     pub fn set_clock(&self, clock: Clock) {
         *self.clock.lock().unwrap_or_else(PoisonError::into_inner) = clock;
     }
@@ -368,21 +371,22 @@ impl<M: Machine> Group<M> {
         self.advance_time(0)
     }
 
-    /// Stamps no later command before this time, as far as [`LatestTime`] believes it. Returns [`Group::time`].
+    /// Ensures that no later command is stamped before `time`, unless [`LatestTime`] rejects it. Returns
+    /// [`Group::time`].
     pub fn advance_time(&self, time: u64) -> u64 {
         let now = self.clock.lock().unwrap_or_else(PoisonError::into_inner).time();
         self.latest.observe(time, now).max(self.latest.observe(now, now))
     }
 
-    /// The most bytes of a command: its entry must fit into a segment of the journal.
+    /// Returns the maximum size of a command: its entry must fit into a journal segment.
     #[must_use]
     pub fn most_command_bytes(&self) -> usize {
         let most = self.store.journal().most_payload_bytes().saturating_sub(codec::COMMAND_HEAD_BYTES);
         usize::try_from(most).unwrap_or(usize::MAX)
     }
 
-    /// Takes a command for the log; commands are committed in the order of these calls. Where this replica does not lead,
-    /// [`Pending::applied`] says so.
+    /// Proposes a command. Commands are committed in call order. If this replica does not lead, [`Pending::applied`]
+    /// reports that.
     ///
     /// # Errors
     ///
@@ -396,7 +400,8 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// As [`Group::propose`], but only while this replica leads in this term: in a later one, others may have written since.
+    /// Like [`Group::propose`], but only while this replica leads in `term`. By a later term, other leaders may have
+    /// written.
     ///
     /// # Errors
     ///
@@ -411,7 +416,7 @@ impl<M: Machine> Group<M> {
     }
 
     fn stamped(&self, command: Bytes) -> Result<Command, ProposeError> {
-        // An entry that the journal refuses ends the node.
+        // An entry that the journal rejects would stop the node.
         let (bytes, most) = (command.len(), self.most_command_bytes());
         if bytes > most {
             return Err(ProposeError::TooLarge { bytes, most });
@@ -425,26 +430,26 @@ impl<M: Machine> Group<M> {
         self.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index)
     }
 
-    /// Index of an entry behind which nothing was committed before this call. Who has applied it knows all that was answered
-    /// until then.
+    /// Returns a read index: no later entry was committed before this call. A replica that has applied it sees
+    /// everything that was acknowledged until then.
     ///
     /// # Errors
     ///
     /// [`ProposeError::NotLeader`]: this replica does not lead, or does not reach a majority.
     pub async fn committed_now(&self) -> Result<u64, ProposeError> {
-        // By its lease a leader knows without asking. Where that has run out, it asks the others.
+        // A leader with a valid lease answers locally. If the lease has expired, it asks a quorum.
         if let Ok((read, _)) = self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
             return Ok(read.log_id().index);
         }
         self.committed_by_majority().await
     }
 
-    /// As [`Group::committed_now`], but the others are asked in any case: a lease may outlast its leader, as where the machine
-    /// was paused together with its clock.
+    /// Like [`Group::committed_now`], but always asks a quorum. A lease can outlast the leadership, for example if the
+    /// host was paused together with its clock.
     ///
     /// # Errors
     ///
-    /// As of [`Group::committed_now`].
+    /// As [`Group::committed_now`].
     pub async fn committed_by_majority(&self) -> Result<u64, ProposeError> {
         let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
         read.map(|(read, _)| read.log_id().index).map_err(|_| ProposeError::NotLeader)
@@ -452,11 +457,12 @@ impl<M: Machine> Group<M> {
 
     /// Asks another voter to lead. Whether it does shows in [`Group::leadership`].
     ///
-    /// Does nothing where this replica is the only voter, or is becoming that, which it may have begun since the caller looked.
-    /// Only the next term ends a hand-over, and nobody would be left to begin one: this leader would take nothing for good.
+    /// Does nothing if this replica is or is becoming the only voter, which may have started since the caller checked.
+    /// Only a new term ends a transfer, and no voter would be left to start one, so this leader would reject commands
+    /// forever.
     pub async fn transfer_leadership(&self, to: NodeId) {
         let Ok(_handing_over) = self.alone_or_handing_over.try_lock() else { return };
-        // Also where a change was given up halfway: any other one finishes it.
+        // This includes a change that was abandoned halfway, because any other change completes it.
         if self.view().sides.last().is_some_and(|voters| self.is_alone_in(voters)) {
             return;
         }
@@ -477,13 +483,12 @@ impl<M: Machine> Group<M> {
         self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The command of an entry that the machine has applied and needs. Blocks for a read of the disk where it is not in
-    /// memory.
+    /// Returns the command of an applied entry that the state machine needs. Blocks on a disk read unless it is cached.
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] where the machine has given it free since, and [`io::ErrorKind::InvalidData`] where it
-    /// is as it was written, and of no known form. Else the disk failed, or what is on it is damaged, which ends the node.
+    /// [`io::ErrorKind::NotFound`] if the machine has freed the entry since, and [`io::ErrorKind::InvalidData`] if it
+    /// is intact but has an unknown format. Any other error means a disk failure or corruption, which stops the node.
     pub fn command(&self, index: u64) -> io::Result<Bytes> {
         self.log.command(index)
     }
@@ -496,7 +501,7 @@ impl<M: Machine> Group<M> {
         self.snapshot.close().await;
     }
 
-    /// Lets go of a replica that was stopped: it may be opened again.
+    /// Releases a stopped replica, so that it can be opened again.
     pub async fn close(&self) {
         self.upkeep.lock().await.closed = true;
         if let Err(error) = self.remove_incoming_before(u64::MAX).await {
@@ -507,14 +512,14 @@ impl<M: Machine> Group<M> {
         self.store.give_back(self.id, self.log.clone());
     }
 
-    /// Forgets all that a replica has that was stopped and is no member any more, and lets go of it. Its vote stays, and
-    /// how far its log went: where it becomes a member again, it votes for nobody who has less than it had.
+    /// Forgets all data of a stopped replica that is no longer a member, and closes it. Its vote and last log id stay:
+    /// if it rejoins, it votes for no candidate whose log is behind that id.
     ///
     /// # Errors
     ///
-    /// The journal failed, or the snapshot cannot be removed: the next start does that then, or whoever opens it again.
+    /// The journal failed, or the snapshot cannot be removed. The next start or reopening then removes it.
     pub async fn forget(&self) -> io::Result<()> {
-        // What is written again after that would be there for ever.
+        // Stop upkeep first: entries rewritten after forgetting would stay forever.
         self.upkeep.lock().await.closed = true;
         self.log.forget().await?;
         let removed = self.snapshot.remove().await;

@@ -1,4 +1,4 @@
-//! A snapshot that comes in by pieces.
+//! Receives a snapshot in chunks.
 
 use std::{io, sync::Arc};
 
@@ -10,26 +10,27 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// The most bytes of a state that are taken from another node; the entries that it needs are not among them.
+/// The maximum size of a state received from another node, not counting the entries that it needs.
 const MAX_STATE_BYTES: u64 = 64 << 30;
 
-/// A snapshot that comes in by pieces: the entries that its state needs go to the journal at once, the state to a file.
+/// A snapshot being received in chunks. The entries that its state needs go straight to the journal, and the state goes
+/// to a file.
 #[derive(Debug, Default)]
 pub(crate) struct Incoming {
     file: Option<Arc<dyn DiskFile>>,
     length: u64,
-    /// Of what was written to that file. Nothing else tells of a write that the disk lost: the file is never synced.
+    /// The checksum of the bytes written to `file`. The file is never synced, so nothing else detects a lost write.
     checksum: Checksum,
-    /// Needed entries up to this one have come in, and are kept until a machine says that it needs them no more. An entry
-    /// is the same whichever snapshot it comes with, so that one that follows another goes on from there.
+    /// The needed entries up to this index have arrived, and are kept until a state machine no longer needs them. An
+    /// entry is the same in every snapshot, so a later transfer resumes from here.
     entries_to: u64,
-    /// The leader that began last to send one, and the last entry of that.
+    /// The leader that started the latest transfer, and the last entry of its snapshot.
     awaited: Option<(Vote, Option<LogId>)>,
 }
 
 impl Incoming {
-    /// Takes only pieces of the snapshot that began last. Whoever began before this replica was opened counts on entries that
-    /// were let go of then: by those that follow them, they would be taken to be here.
+    /// Accepts only chunks of the latest transfer. A sender that started before this replica was opened relies on
+    /// entries that were released on opening, and its later entries would make those count as present.
     pub(crate) fn admit(&mut self, vote: Vote, last: Option<LogId>, begins: bool) -> Result<(), String> {
         if begins {
             self.awaited = Some((vote, last));
@@ -39,19 +40,19 @@ impl Incoming {
         Ok(())
     }
 
-    /// A state begins, in this empty file.
+    /// Starts receiving a state into the empty `file`.
     pub(crate) fn begin(&mut self, file: Arc<dyn DiskFile>) {
         self.file = Some(file);
         self.length = 0;
         self.checksum = Checksum::default();
     }
 
-    /// The state that goes to this file does not come to its end.
+    /// Abandons the state that is being written to the file `to`.
     pub(crate) fn give_up(&mut self, to: &Arc<dyn DiskFile>) {
         drop(self.file.take_if(|file| Arc::ptr_eq(file, to)));
     }
 
-    /// Gives up a state that a leader of an earlier term than this has begun to send, and gives its file.
+    /// Abandons a state whose sender led in a term before `term`, and returns its file.
     pub(crate) fn give_up_before(&mut self, term: u64) -> Option<Arc<dyn DiskFile>> {
         let is_earlier = self.awaited.is_some_and(|(vote, _)| vote.leader_id.term < term);
         self.file.take_if(|_| is_earlier)
@@ -65,14 +66,14 @@ impl Incoming {
         self.entries_to = self.entries_to.max(index);
     }
 
-    /// Where a part of the state is to be written: it comes behind those that were taken.
+    /// Returns the file to write a chunk of the state to. The chunk must directly follow those already accepted.
     pub(crate) fn place(&self, offset: u64, length: usize) -> Result<Arc<dyn DiskFile>, String> {
         let end = offset.saturating_add(length as u64);
         let file = self.file.clone().filter(|_| offset == self.length && end <= MAX_STATE_BYTES);
         file.ok_or_else(|| format!("a piece of a snapshot at {offset} does not fit behind {}", self.length))
     }
 
-    /// A part of the state was written to this file; gives the whole of it with the last one.
+    /// Records that `part` was written to the file `to`. Returns the whole state after the last part.
     pub(crate) fn add(&mut self, to: &Arc<dyn DiskFile>, part: &[u8], last: bool) -> Result<Option<Saved>, String> {
         if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, to)) {
             return Err("another snapshot has begun to come in".to_owned());
@@ -83,7 +84,7 @@ impl Incoming {
     }
 }
 
-/// Writes a part where it goes. Blocks for the disk.
+/// Writes `part` at `offset`. Blocks on the disk.
 pub(crate) fn write(file: &dyn DiskFile, part: &[u8], offset: u64) -> io::Result<()> {
     if part.is_empty() { Ok(()) } else { file.write_at(part, offset) }
 }

@@ -1,4 +1,4 @@
-//! Entries that the log has purged and the machine needs: where they lie, and what of them lies in each segment.
+//! Live entries, which the log has purged but the state machine needs: their positions, and totals per segment.
 
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
@@ -9,35 +9,35 @@ use ferrymq_pages::{PageStore, Row, Table, Unpacker, put_number, put_signed};
 #[derive(Default)]
 pub(crate) struct KeptEntries {
     rows: Table<Kept>,
-    /// By segment: that there is nothing in the old ones is known without going through the rows.
+    /// Totals per segment, which show without a scan of the rows that old segments hold no live entry.
     segments: BTreeMap<u64, Lying>,
-    /// What [`Self::length_from`] has counted, as it has changed since.
+    /// The last result of [`Self::length_from`], kept up to date.
     counted: Option<Counted>,
 }
 
-/// The lengths of all entries from an index on.
+/// The total length of the entries from an index onwards.
 #[derive(Clone, Copy)]
 struct Counted {
     from: u64,
     length: u64,
 }
 
-/// What lies in one segment.
+/// The totals of one segment's live entries.
 struct Lying {
     entries: u64,
     bytes: u64,
-    /// None has an index before this one, or behind the last.
+    /// `first` and `last` bound the indexes of these entries.
     first: u64,
     last: u64,
 }
 
 impl KeptEntries {
-    /// None yet. Pages of where they lie go there.
+    /// Creates an empty table that pages out to `pages`.
     pub(crate) fn new(pages: Arc<dyn PageStore>) -> Self {
         Self { rows: Table::new(Some(pages)), ..Self::default() }
     }
 
-    /// None, whose pages go where those of these go.
+    /// Returns an empty table with the same page store.
     pub(crate) fn emptied(&self) -> Self {
         Self { rows: self.rows.emptied(), ..Self::default() }
     }
@@ -46,27 +46,27 @@ impl KeptEntries {
         self.rows.is_empty()
     }
 
-    /// A page is lost: what is given may not be all.
+    /// Returns whether a page is lost, so that results may be incomplete.
     pub(crate) fn is_broken(&self) -> bool {
         self.rows.is_broken()
     }
 
-    /// Those from this index on, and where they lie.
+    /// Iterates over the entries from `index` onwards, with their positions.
     pub(crate) fn iter_from(&self, index: u64) -> impl Iterator<Item = (u64, Position)> {
         self.rows.iter_from(self.rows.find_key(index)).map(|kept| (kept.index, kept.position))
     }
 
-    /// The term of an entry that is kept, and where it lies.
+    /// Returns the term and position of a kept entry.
     pub(crate) fn find(&self, index: u64) -> Option<(u64, Position)> {
         self.rows.look(self.rows.find_key(index), |kept| (kept.index == index).then_some((kept.term, kept.position)))?
     }
 
-    /// None has an index behind this one.
+    /// Returns an upper bound on the indexes.
     pub(crate) fn last(&self) -> u64 {
         self.segments.values().map(|lying| lying.last).max().unwrap_or(0)
     }
 
-    /// Keeps an entry of this term here; gives where it was kept before.
+    /// Records an entry at `position`. Returns its previous position, if any.
     pub(crate) fn insert(&mut self, index: u64, term: u64, position: Position) -> Option<Position> {
         let nothing = Lying { entries: 0, bytes: 0, first: index, last: index };
         let lying = self.segments.entry(position.segment).or_insert(nothing);
@@ -81,7 +81,7 @@ impl KeptEntries {
         Some(before)
     }
 
-    /// Keeps an entry no more; gives where it was.
+    /// Removes an entry and returns its position.
     pub(crate) fn remove(&mut self, index: u64) -> Option<Position> {
         let at = self.rows.find_key(index);
         self.rows.look(at, |kept| kept.index == index).filter(|is_kept| *is_kept)?;
@@ -90,8 +90,8 @@ impl KeptEntries {
         Some(before)
     }
 
-    /// Keeps of these only those that are needed; tells where each of the others was. One by one: after a start those are all that
-    /// lie in the journal and are of no use, which may be hundreds of millions.
+    /// Drops the unneeded entries in `among`, and calls `dead` with each position. Uses a callback because after a
+    /// restart these are all the obsolete entries in the journal, possibly hundreds of millions.
     pub(crate) fn retain(
         &mut self,
         among: RangeInclusive<u64>,
@@ -109,19 +109,19 @@ impl KeptEntries {
         });
     }
 
-    /// The first and the last index that an entry may have which lies in a segment before this one; none where none does.
+    /// Returns bounds on the indexes of the entries in segments before `segment`, or `None` if there are none.
     pub(crate) fn before(&self, segment: u64) -> Option<(u64, u64)> {
         let old = self.segments.range(..segment).map(|(_, lying)| (lying.first, lying.last));
         old.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
     }
 
-    /// Bytes of all in the segments in which one lies that may have this index or a higher one.
+    /// Returns the bytes of all kept entries in the segments that may hold one at or after `index`.
     pub(crate) fn bytes_from(&self, index: u64) -> u64 {
         self.segments.values().filter(|lying| lying.last >= index).map(|lying| lying.bytes).sum()
     }
 
-    /// The lengths of those from this index on. Goes through them the first time; from then on, where the index does not go back,
-    /// only through those that it has passed.
+    /// Returns the total length of the entries from index `from` onwards. The first call scans them all. Later calls
+    /// scan only the entries that `from` has passed, unless it moves back.
     pub(crate) fn length_from(&mut self, from: u64) -> u64 {
         let length_of = |(_, position): (u64, Position)| u64::from(position.length);
         let length: u64 = match self.counted.filter(|counted| counted.from <= from) {
@@ -136,7 +136,7 @@ impl KeptEntries {
     }
 }
 
-/// An entry lies there no more.
+/// Subtracts the entry at `position` from the totals.
 fn went(segments: &mut BTreeMap<u64, Lying>, counted: &mut Option<Counted>, index: u64, position: Position) {
     if let Some(counted) = counted.as_mut().filter(|counted| counted.from <= index) {
         counted.length = counted.length.saturating_sub(u64::from(position.length));
@@ -154,12 +154,12 @@ fn went(segments: &mut BTreeMap<u64, Lying>, counted: &mut Option<Counted>, inde
 struct Kept {
     /// Its index in the log.
     index: u64,
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     term: u64,
     position: Position,
 }
 
-/// Behind another that lies before it in the same segment, mostly five bytes.
+/// Usually packs into five bytes if the previous row precedes it in the same segment.
 impl Row for Kept {
     fn key(&self) -> u64 {
         self.index
@@ -191,7 +191,7 @@ impl Row for Kept {
     }
 }
 
-/// Index, segment, and about the end of an entry; zeros where there is none.
+/// Returns an entry's index, segment and approximate end offset, or zeros for `None`.
 fn ends(kept: Option<&Kept>) -> (u64, u64, u64) {
     kept.map_or((0, 0, 0), |kept| {
         let Position { segment, offset, length } = kept.position;

@@ -1,4 +1,5 @@
-//! What is left of a group that never has a majority again: what its machine would be with all of that, and going on with it.
+//! Recovery of a group that has lost its quorum permanently: computes the state that the remaining data leads to, and
+//! continues from it.
 
 use std::{collections::BTreeSet, io};
 
@@ -14,25 +15,25 @@ use crate::{
     types::{Command, Entry, Membership, NodeId, Payload, log_id},
 };
 
-/// The last entries of a log that are looked at for a command: those of the log itself say nothing of the time.
+/// The number of entries at the end of a log to search for a command. Raft's own entries have no timestamp.
 const LOOKED_AT: u64 = 64;
-/// How often a snapshot and the log behind it are read, where that log is purged meanwhile.
+/// The attempts to read a snapshot and the log after it, if that log is purged concurrently.
 const READS: usize = 8;
-/// Terms that a replica leaves out when it goes on alone. Others that are left keep their votes, and may have heard of leaders
-/// that it has missed: they would never follow it in the term of one of those.
+/// The terms that a replica skips when it continues alone. Other survivors keep their votes and may have seen leaders
+/// that it missed; they would never follow it in one of those terms.
 const TERMS_LEFT_OUT: u64 = 1 << 20;
 
 impl<M: Machine> Group<M> {
-    /// Brings a new machine to where this one would be with all that is here, also what is not known to be committed. Nothing
-    /// changes here by that.
+    /// Loads all local data into the new `machine`, including entries not known to be committed. Does not change this
+    /// replica.
     ///
     /// # Errors
     ///
-    /// The disk failed, or what is on it makes no sense; or later snapshots came again and again while it was read.
+    /// The disk failed, its data is malformed, or newer snapshots kept interrupting the read.
     pub async fn with_all(&self, mut machine: M) -> io::Result<M> {
         let (log, file) = (self.log.clone(), self.snapshot_file().clone());
         blocking(move || {
-            // A log is purged only as far as a snapshot goes that is on the disk: the next read finds what is missed.
+            // A log is purged only up to a durable snapshot, so the next attempt finds what this one missed.
             for _ in 0..READS {
                 let mut next = 0;
                 if let Some(saved) = file.read().map_err(io::Error::other)? {
@@ -48,17 +49,17 @@ impl<M: Machine> Group<M> {
         .await
     }
 
-    /// Makes this node the only member, and applies this command first; all of the log counts, also what is not known to be
-    /// committed. Only for a group of which no majority can come back, and only where nobody who was a member hears or says
-    /// anything of it any more: two histories of it would meet.
+    /// Applies `command`, then makes `node` the only member. The whole log counts, including entries not known to be
+    /// committed. Use this only if no quorum can return and no former member still sends or receives the group's
+    /// messages; otherwise two histories would meet.
     ///
     /// # Errors
     ///
-    /// [`RefillError`]: somebody wants to lead it.
+    /// [`RefillError`]: another node is trying to lead the group.
     pub async fn go_on_alone(&self, node: NodeId, command: Bytes) -> Result<(), RefillError> {
         let alone = BTreeSet::from([node]);
         if self.view().has_members(&alone, &BTreeSet::new()) {
-            // It did before it was stopped.
+            // This was already done before the replica stopped.
             return Ok(());
         }
         let (last, term) = {
@@ -69,7 +70,7 @@ impl<M: Machine> Group<M> {
         let members = Membership::new_with_defaults(vec![alone.clone()], alone);
         let entries = vec![
             Entry { log_id: log_id(term, next), payload: Payload::Normal(Command::whole(self.time(), command)) },
-            // Behind it: where this is on the disk, so is the command.
+            // The membership comes second, so that the command is durable whenever it is.
             Entry { log_id: log_id(term, next + 1), payload: Payload::Membership(members) },
         ];
         self.append_in_term(term, last, entries).await
@@ -77,9 +78,10 @@ impl<M: Machine> Group<M> {
 }
 
 impl GroupLog {
-    /// Applies its entries from this one on, and gives whether those were all: not where one of them is purged. Blocks.
+    /// Applies the entries from index `next` onwards. Returns `false` if one of them has been purged. Blocks.
     fn apply_from(&self, next: u64, machine: &mut impl Machine) -> io::Result<bool> {
-        // All are looked up at once: another leader's entries may take their places, and do not follow those that were applied.
+        // Look them all up at once: another leader's entries may replace them, and would not follow those already
+        // applied.
         let places: Vec<_> = {
             let log = self.index();
             if log.purged().is_some_and(|last| last.index >= next) {
@@ -90,7 +92,7 @@ impl GroupLog {
         };
         for (index, term, position) in places {
             let entry = self.read_at(index, position)?.filter(|entry| entry.log_id.leader_id.term == term);
-            // One that is not purged was cut off: the log ends there.
+            // A missing entry that was not purged was truncated, so the log ends there.
             let Some(entry) = entry else { return Ok(self.index().purged().is_none_or(|last| last.index < index)) };
             if let Payload::Normal(command) = entry.payload {
                 let at = Applied { index, term, time: command.time };
@@ -100,7 +102,7 @@ impl GroupLog {
         Ok(true)
     }
 
-    /// When the last command in it was taken, in milliseconds since 1970; none where there is none. Blocks.
+    /// Returns the timestamp of the log's last command, in milliseconds since 1970, or `None` if none is found. Blocks.
     pub(crate) fn last_time(&self) -> io::Result<Option<u64>> {
         let (first, next) = self.index().range();
         for index in (first.max(next.saturating_sub(LOOKED_AT))..next).rev() {

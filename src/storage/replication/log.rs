@@ -1,13 +1,13 @@
 //! A group's log in the journal.
 //!
-//! Entries are records of the group's stream; so are the vote, and marks that say what was cut off at either end. An entry
-//! stays in the journal for as long as the machine needs it, also after the log was purged: it is where the machine's
-//! messages lie. The journal drops its segments only from the oldest on, so a mark outlives the records that it speaks of,
-//! and what is needed of an old segment is written again.
+//! Entries are records in the group's stream; so are the vote and the marks that record truncations and purges. An
+//! entry stays in the journal while the state machine needs it, even after the log is purged, because it stores the
+//! machine's messages. The journal deletes segments oldest first, so a mark outlives the records that it refers to, and
+//! the needed records of an old segment are rewritten.
 //!
-//! Two rules keep that true whenever the process is killed. What takes the place of a record, or says that it means
-//! nothing any more, is on the disk before the record goes. And nothing that was made of entries is written anywhere else
-//! before the journal has these entries on the disk: see [`GroupLog::on_disk`].
+//! Two rules make this crash-safe. A record is deleted only after the record that replaces or obsoletes it is durable.
+//! And nothing derived from entries is written elsewhere before those entries are durable in the journal: see
+//! [`GroupLog::on_disk`].
 
 mod marks;
 mod moving;
@@ -41,21 +41,22 @@ use crate::{
     types::{GroupId, LogId},
 };
 
-/// Entries that are let go of at a time.
+/// The number of entries to release in one batch.
 const LET_GO_AT_A_TIME: usize = 4096;
 
-/// An entry that the machine needs, as it goes to another replica or is written again: index and record.
+/// The index and record of a needed entry, as it is sent to another replica or rewritten.
 pub(crate) type KeptEntry = (u64, Bytes);
 
-/// What is asked of the machine about entries.
+/// The log's queries to the state machine about entries.
 pub(crate) trait Needs: Send + Sync {
-    /// Whether it needs an entry. One that it has not applied is needed: nobody knows better yet.
+    /// Returns whether the machine needs an entry. An unapplied entry counts as needed, because it is too early to
+    /// tell.
     fn needs(&self, index: u64) -> bool;
 
-    /// A command, with only what the machine needs of it.
+    /// Returns `command`, reduced to the parts that the machine needs.
     fn compact(&self, index: u64, command: Bytes) -> Bytes;
 
-    /// The last entry that it has applied, and what it needs of all up to that: see
+    /// Returns the applied index, and the bytes that the machine needs of the entries up to it: see
     /// [`Machine::needed_bytes`](crate::Machine::needed_bytes).
     fn needed_bytes(&self) -> Option<(u64, u64)>;
 }
@@ -65,12 +66,13 @@ pub(crate) trait Needs: Send + Sync {
 pub(crate) struct GroupLog {
     group: GroupId,
     journal: Journal,
-    /// Whoever holds this may lock the machine, and never the other way round.
+    /// Lock order: this first, then the state machine, never the reverse.
     index: Arc<Mutex<LogIndex>>,
     machine: Arc<OnceLock<Box<dyn Needs>>>,
-    /// Entries from this one on are kept whole, whether the machine needs them or not: they are not archived yet.
+    /// The first unarchived index. Entries from here on are retained in full, whether the state machine needs them or
+    /// not.
     held_from: Arc<AtomicU64>,
-    /// No entry behind this one is kept beside the log.
+    /// An upper bound on the indexes of kept entries.
     kept_to: Arc<AtomicU64>,
     /// Has a receiver for each call of [`GroupLog::keep_sent`] whose records wait for the disk.
     keeping: watch::Sender<()>,
@@ -79,12 +81,12 @@ pub(crate) struct GroupLog {
     on_disk: watch::Sender<OnDisk>,
     failure: Failure,
     pub(crate) patience: Patience,
-    /// Whether openraft waits for a vote to come to the disk.
+    /// Whether openraft is waiting for a vote to become durable.
     pub(crate) saves_vote: watch::Sender<bool>,
 }
 
 impl GroupLog {
-    /// A log of which entries from `held_from` on are kept whole.
+    /// Creates a log that retains the entries from `held_from` onwards in full.
     pub(crate) fn new(group: GroupId, journal: Journal, index: LogIndex, held_from: u64, failure: Failure) -> Self {
         let (on_disk, kept_to) = (index.on_disk(), Arc::new(AtomicU64::new(index.kept_to())));
         let (index, held_from) = (Arc::new(Mutex::new(index)), Arc::new(AtomicU64::new(held_from)));
@@ -113,10 +115,10 @@ impl GroupLog {
         self.failure.clone()
     }
 
-    /// Says who is asked, once the machine has the state of its last snapshot, which is that of this index. What is kept
-    /// beyond it came with a state that did not come to its end.
+    /// Attaches the state machine once it is restored from its last snapshot, at index `applied`. Kept entries beyond
+    /// that index are from an unfinished snapshot transfer, and are released.
     pub(crate) fn serve(&self, machine: Box<dyn Needs>, applied: u64) {
-        // Only the first, as there is one machine.
+        // Only the first call counts, as there is one machine.
         let _ = self.machine.set(machine);
         let needs = |index: u64| index <= applied && self.needs(index);
         self.index().sweep(0..=u64::MAX, needs, |dead| self.journal.release(dead));
@@ -126,17 +128,18 @@ impl GroupLog {
         self.is_held(index) || self.machine.get().is_none_or(|machine| machine.needs(index))
     }
 
-    /// Bytes of the journal that the group needs: what the machine needs of entries, and all of those that it has not applied,
-    /// or that are kept whole from `held_from` on.
+    /// Returns the journal bytes that the group needs: the parts of entries that the state machine needs, plus the full
+    /// size of entries that are unapplied or retained from `held_from` onwards.
     pub(crate) fn needed_bytes(&self, held_from: u64) -> u64 {
-        // The machine is asked before the log is locked: it may have to go through many queues.
+        // Query the machine before locking the log: it may have to scan many queues.
         match self.machine.get().and_then(|machine| machine.needed_bytes()) {
             Some((applied, bytes)) => bytes + self.index().bytes_from(held_from.min(applied + 1)),
             None => self.index().bytes_from(0),
         }
     }
 
-    /// A command as it is to be written again: whole where it is not archived yet, else with what the machine needs of it.
+    /// Returns `command` for rewriting: in full if it is not archived yet, otherwise reduced to what the state machine
+    /// needs.
     pub(crate) fn compact(&self, index: u64, command: Bytes) -> Bytes {
         match self.machine.get().filter(|_| !self.is_held(index)) {
             Some(machine) => machine.compact(index, command),
@@ -144,9 +147,9 @@ impl GroupLog {
         }
     }
 
-    /// Returns when an entry of the log is on this disk, and with it all before it. An entry is applied as soon as a
-    /// majority has it, which need not be this replica: whatever is written of the state that it led to waits for this.
-    /// Killed in between, the replica would have a state that speaks of entries which it never gets again.
+    /// Waits until `entry` and all entries before it are durable locally. An entry is applied as soon as a quorum has
+    /// it, which need not include this replica, so every write of the resulting state waits for this. A crash in
+    /// between would leave a state that refers to entries that the replica never gets again.
     pub(crate) async fn on_disk(&self, entry: LogId) -> io::Result<()> {
         #[cfg(feature = "simulation")]
         if crate::simulation::Flaw::StateBeforeEntries.is_set() {
@@ -154,7 +157,7 @@ impl GroupLog {
         }
         let is_logged = self.index().slot(entry.index).is_some_and(|slot| slot.term == entry.leader_id.term);
         if !is_logged {
-            // It was purged, which comes after this, or is part of a state that came from elsewhere.
+            // The entry was purged, which happens only after this wait, or belongs to a received snapshot.
             return Ok(());
         }
         let mut on_disk = self.on_disk.subscribe();
@@ -162,7 +165,7 @@ impl GroupLog {
         if now.failed { Err(io::Error::other("the journal takes no more")) } else { Ok(()) }
     }
 
-    /// Has the journal give back the space that it can spare, for a state that did not fit on the disk.
+    /// Makes the journal free its spare space, for a snapshot that did not fit on the disk.
     pub(crate) async fn make_room(&self) -> io::Result<()> {
         let journal = self.journal.clone();
         blocking(move || {
@@ -172,29 +175,29 @@ impl GroupLog {
         .await
     }
 
-    /// Has publishers wait until this is dropped, for a state that did not fit on the disk.
+    /// Applies backpressure to publishers until the guard is dropped, for a snapshot that did not fit on the disk.
     pub(crate) fn want_room(&self) -> RoomWanted {
         self.journal.want_room()
     }
 
-    /// The first entry that is kept whole, because it is not archived yet.
+    /// Returns the first index that is retained in full because it is not archived yet.
     pub(crate) fn held_from(&self) -> u64 {
         self.held_from.load(Ordering::Acquire)
     }
 
-    /// It is kept whole.
+    /// Returns whether the entry is retained in full for the archive.
     pub(crate) fn is_held(&self, index: u64) -> bool {
         index >= self.held_from()
     }
 
-    /// Entries from this one on are kept whole; those before it only where the machine needs them. Blocks.
+    /// Retains the entries from `first` onwards in full, and earlier ones only if the state machine needs them. Blocks.
     pub(crate) fn hold_from(&self, first: u64) {
         let before = self.held_from.fetch_max(first, Ordering::AcqRel);
         self.free_unneeded_among(before..first);
     }
 
-    /// Lets go of those of these entries that are kept and not needed. Some at a time, and the log is not locked while the machine
-    /// is asked: they may be tens of millions, and threads that serve wait for that lock. Blocks.
+    /// Releases the kept entries in `entries` that are not needed. Works in batches, and queries the machine without
+    /// the log's lock: there may be tens of millions, and serving threads wait for that lock. Blocks.
     fn free_unneeded_among(&self, entries: Range<u64>) {
         let mut from = entries.start;
         while from < entries.end {
@@ -214,7 +217,7 @@ impl GroupLog {
         }
     }
 
-    /// Bytes of entries that are kept whole.
+    /// Returns the bytes of the entries that are retained for the archive.
     pub(crate) fn held_bytes(&self) -> u64 {
         let mut index = self.index();
         let from = self.held_from();
@@ -228,7 +231,7 @@ impl GroupLog {
         Record { stream: u64::from(self.group), kind, sequence, payload: payload.into() }
     }
 
-    /// Appends one record, and gives its position; `done` is told when it is on disk.
+    /// Appends one record and returns its position. `done` is called once it is durable.
     fn write(
         &self,
         record: Record,
@@ -250,7 +253,7 @@ impl GroupLog {
         }
     }
 
-    /// These are dead by that record, and not before it is on the disk.
+    /// Releases the `dead` records once the record `by` is durable.
     fn release_after(&self, by: Position, dead: impl IntoIterator<Item = Position>) {
         let mut dead = dead.into_iter().peekable();
         if dead.peek().is_some() {
@@ -258,7 +261,7 @@ impl GroupLog {
         }
     }
 
-    /// The machine needs these entries no more.
+    /// Frees `entries`, which the state machine no longer needs.
     pub(crate) fn free(&self, entries: &[u64]) {
         if entries.is_empty() {
             return;
@@ -270,8 +273,8 @@ impl GroupLog {
         self.release(dead);
     }
 
-    /// The machine has applied an entry of the log, which has it whole from then on. Of what came in with a state that did not
-    /// come to its end some may be left out, and nobody would find more of it.
+    /// Drops the kept copy of an entry that was just applied from the log, which has it in full. A copy from an
+    /// unfinished snapshot transfer may be compacted, and would hide the full one.
     pub(crate) fn applied(&self, entry: u64) {
         if entry <= self.kept_to.load(Ordering::Acquire) {
             let freed = self.index().free_logged(entry);
@@ -281,28 +284,28 @@ impl GroupLog {
         }
     }
 
-    /// The machine has another state now, that of a snapshot: keeps what it needs. What is kept beyond it came in for the
-    /// next one. Blocks.
+    /// After a snapshot is installed, releases the entries that the new state does not need. Kept entries beyond the
+    /// snapshot stay: they arrived for the next one. Blocks.
     pub(crate) fn sweep(&self) {
         self.free_unneeded_among(0..u64::MAX);
     }
 
-    /// The index, where the log is used no more.
+    /// Closes the log and returns its index.
     pub(crate) fn into_index(self) -> LogIndex {
         self.index().hand_over()
     }
 
-    /// Waits until the journal has told.
+    /// Waits for the result of an append.
     async fn synced(&self, told: oneshot::Receiver<Result<(), AppendError>>) -> io::Result<()> {
         told.await.map_err(io::Error::other)?.map_err(|error| self.failed(error))
     }
 
-    /// Keeps entries that are written again; returns when they are on disk.
+    /// Stores rewritten live entries. Returns once they are durable.
     pub(crate) async fn keep(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
         self.keep_holding(entries, None).await
     }
 
-    /// The same for those that came with a snapshot, and may be sent again: see [`GroupLog::until_sent_are_kept`].
+    /// Like `keep`, for entries that arrived with a snapshot and may be resent: see [`GroupLog::until_sent_are_kept`].
     pub(crate) async fn keep_sent(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
         self.keep_holding(entries, Some(self.keeping.subscribe())).await
     }
@@ -315,13 +318,14 @@ impl GroupLog {
         let terms: Vec<(u64, u64)> = terms.collect::<Result<_, Malformed>>().map_err(io::Error::other)?;
         let records = entries.into_iter().map(|(index, record)| self.record(KEPT, index, record)).collect();
         let (tell, told) = told();
-        // Held by the journal, and not here: the records wait there also when nobody waits for them any more.
+        // The journal's callback owns `waiting`, because the records stay queued even if the caller gives up.
         let tell = move |result: Appended| {
             drop(waiting);
             tell(result);
         };
         let positions = {
-            // Locked for both: by an entry behind the mark of what was forgotten, the next start would keep the snapshot of before.
+            // Check and append under one lock: an entry after the forget mark would make the next start keep the old
+            // snapshot.
             let index = self.index();
             index.in_use()?;
             self.journal.append(records, tell).map_err(|error| self.failed(error))?
@@ -340,20 +344,20 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Returns when nothing that was given to [`GroupLog::keep_sent`] waits for the disk.
+    /// Waits until no entries passed to [`GroupLog::keep_sent`] are waiting for the disk.
     pub(crate) async fn until_sent_are_kept(&self) {
         self.keeping.closed().await;
     }
 
-    /// What was kept is needed no more, where the machine let go of it meanwhile.
+    /// Frees those of `entries` that the state machine has stopped needing meanwhile.
     pub(crate) fn free_unneeded(&self, entries: &[u64]) {
         let gone: Vec<u64> = entries.iter().copied().filter(|entry| !self.needs(*entry)).collect();
         self.free(&gone);
     }
 }
 
-/// Records that the index does not know of yet. They are released where it never comes to that, also because whoever waited for
-/// them is gone: nobody else would, and no segment from theirs on would go.
+/// A guard for records that are not in the index yet. It releases them if they never get there, for example on
+/// cancellation. Nobody else would, and they would pin their segment and all later ones.
 struct Unkept<'a> {
     log: &'a GroupLog,
     positions: Vec<Position>,
@@ -365,14 +369,14 @@ impl Drop for Unkept<'_> {
     }
 }
 
-/// What became of records that were appended.
+/// The result of an append.
 type Appended = Result<(), AppendError>;
 
-/// What tells that a record is on the disk, and where that is heard.
+/// Returns an append callback, and the receiver of its result.
 fn told() -> (impl FnOnce(Appended) + Send + 'static, oneshot::Receiver<Appended>) {
     let (tell, told) = oneshot::channel();
     let tell = move |result| {
-        // Whoever waited may have given up.
+        // The receiver may have given up.
         let _ = tell.send(result);
     };
     (tell, told)

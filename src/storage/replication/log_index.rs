@@ -1,4 +1,4 @@
-//! Where everything of a group's log lies in the journal.
+//! Maps a group's log to positions in the journal.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -23,19 +23,19 @@ pub(crate) const ENTRY: u8 = 1;
 pub(crate) const VOTE: u8 = 2;
 pub(crate) const TRUNCATE: u8 = 3;
 pub(crate) const PURGE: u8 = 4;
-/// An entry that the log has purged and the machine needs, written again or come with a snapshot.
+/// A live entry: purged from the log but needed by the state machine. It was rewritten, or received with a snapshot.
 pub(crate) const KEPT: u8 = 5;
-/// All of the group's entries are gone from here, which left it. The vote stays.
+/// This node left the group and dropped all its entries. The vote stays.
 pub(crate) const FORGET: u8 = 6;
-/// The mark of the last `FORGET` written again; what came after that stays.
+/// A rewritten copy of the last `FORGET` mark. Records after the original stay valid.
 pub(crate) const FORGOTTEN: u8 = 7;
-/// An entry of the log written again: it lies there from then on, and those behind it in the log stay.
+/// A rewritten log entry. It changes the entry's position, and does not truncate later entries.
 pub(crate) const MOVED: u8 = 8;
 
 /// Bytes of entries that a group keeps in memory, for followers that are nearly up to date and for its own machine.
 const CACHE_BYTES: usize = 4 << 20;
-/// For so many upkeeps after it was applied an entry stays there at most. A node has dozens of groups: a trickle into each would
-/// fill all of their caches in the end, with what nobody reads again.
+/// An entry stays cached for at most this many upkeeps after it is applied. A node has dozens of groups, and a trickle
+/// into each would eventually fill all their caches with entries that are never read again.
 const CACHE_UPKEEPS: usize = 8;
 
 #[derive(Clone)]
@@ -45,26 +45,26 @@ pub(crate) struct Slot {
     pub(crate) cached: Option<Payload>,
 }
 
-/// How far a log is on the disk.
+/// Tracks how much of a log is durable.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct OnDisk {
-    /// Entries before this one are. Terms say nothing of it: an entry may take the place of one of a later term.
+    /// Entries before this index are durable. Terms cannot show that: an entry may replace one of a later term.
     pub(crate) next: u64,
-    /// How often the end of the log was cut off.
+    /// The number of times the log was truncated.
     pub(crate) cuts: u64,
-    /// The journal takes no more.
+    /// Whether the journal has stopped accepting appends.
     pub(crate) failed: bool,
 }
 
 impl OnDisk {
-    /// Entries from this one on are cut off.
+    /// Records a truncation from `index` onwards.
     pub(crate) fn cut_from(&mut self, index: u64) {
         self.next = self.next.min(index);
         self.cuts += 1;
     }
 
-    /// The journal has told of entries before `next`, as the log had them after so many cuts. Where there was another one since,
-    /// the mark of that tells of what is left.
+    /// Records the journal's result for the entries before `next`, as the log was after `cuts` truncations. If it was
+    /// truncated again since, that truncation's mark reports on the remaining entries.
     pub(crate) fn told(&mut self, cuts: u64, next: u64, is_synced: bool) {
         if !is_synced {
             self.failed = true;
@@ -74,34 +74,34 @@ impl OnDisk {
     }
 }
 
-/// What is to be written again, so that it does not hold the segments that it lies in.
+/// The vote and marks to rewrite, so that they do not pin old segments.
 pub(crate) struct OldMarks {
     pub(crate) vote: Option<Vote>,
     pub(crate) purged: Option<LogId>,
     pub(crate) forgotten: Option<LogId>,
 }
 
-/// Where everything of a group's log is.
+/// The journal positions of all records of a group's log.
 #[derive(Default)]
 pub(crate) struct LogIndex {
     /// Index of the first slot.
     first: u64,
     slots: VecDeque<Slot>,
-    /// Entries from this one on lie in the order in which they came; those before it may have been written again.
+    /// Entries from this index onwards are stored in append order; earlier ones may have been rewritten.
     moved_to: u64,
-    /// While the log is recovered: entries that were found only where they were written again.
+    /// During recovery, the entries of which only a rewritten copy was found.
     found: BTreeMap<u64, Slot>,
     /// Slots before this one are not cached.
     cached_from: u64,
     cached_bytes: usize,
-    /// What was applied at each of the last upkeeps, the earliest first.
+    /// The applied index at each recent upkeep, oldest first.
     applied_lately: VecDeque<u64>,
     /// Entries that the log has purged, and that the machine needs.
     kept: KeptEntries,
-    /// Those that were kept when the log was forgotten, until the journal is told: see [`Self::release_forgotten`].
+    /// The live entries of a forgotten log, until they are released in the journal: see [`Self::release_forgotten`].
     once_kept: Vec<KeptEntries>,
     purged: Option<LogId>,
-    /// What a start took for the last entry that was purged, where the mark of that was lost; until the next mark.
+    /// Recovery's guess at the last purged entry, if the purge mark was lost. The next mark clears it.
     guessed: Option<LogId>,
     purge_mark: Option<Position>,
     vote: Option<Vote>,
@@ -109,20 +109,20 @@ pub(crate) struct LogIndex {
     /// The end of the log when it was forgotten.
     forgotten: Option<LogId>,
     forget_mark: Option<Position>,
-    /// Bytes of entries since the group was opened.
+    /// Bytes of entries appended since the group was opened.
     appended_bytes: u64,
     on_disk: watch::Sender<OnDisk>,
-    /// The log is used no more: what is not here may be there all the same.
+    /// Whether the log is closed. An entry that is missing from this index may then still exist.
     ended: bool,
 }
 
 impl LogIndex {
-    /// An empty one, that puts pages of what is kept there.
+    /// Creates an empty index that pages its table of live entries out to `pages`.
     pub(crate) fn new(pages: Arc<dyn PageStore>) -> Self {
         Self { kept: KeptEntries::new(pages), ..Self::default() }
     }
 
-    /// Takes a record that recovery found; gives the positions of what is dead by it.
+    /// Replays a recovered record. Returns the positions of the records that it makes dead.
     pub(crate) fn recover(&mut self, head: &RecordHead<'_>) -> Result<Vec<Position>, String> {
         let text = |error: ferrymq_wire::Malformed| error.to_string();
         let RecordHead { position, sequence, .. } = *head;
@@ -135,7 +135,7 @@ impl LogIndex {
                     self.first = sequence;
                 }
                 if sequence != self.next() {
-                    // A hole can only come from what was purged since.
+                    // A hole can only come from entries that were purged since.
                     let upto = log_id(self.slots.back().map_or(0, |slot| slot.term), self.next().saturating_sub(1));
                     dead.extend(self.cut_to(upto, |_| true).into_iter().map(|(dead, _)| dead));
                     self.first = sequence;
@@ -167,7 +167,7 @@ impl LogIndex {
             }
             PURGE => {
                 let term = Reader::new(front()).u64("purge term").map_err(text)?;
-                // What the machine needs is known when it is there: see `sweep`.
+                // Keep everything until the state machine is loaded and can say what it needs: see `sweep`.
                 let dead = self.cut_to(log_id(term, sequence), |_| true).into_iter().map(|(dead, _)| dead);
                 Ok(dead.chain(self.purge_mark.replace(position)).collect())
             }
@@ -183,8 +183,8 @@ impl LogIndex {
         }
     }
 
-    /// After recovery: puts entries that were written again before those that were not, and gives what is dead. Entries without
-    /// the mark of what was purged before them were purged up to there.
+    /// Finishes recovery: puts rewritten entries in front of the others, and returns the dead positions. If the purge
+    /// mark is missing, the log counts as purged up to its first entry.
     pub(crate) fn settle(&mut self) -> Vec<Position> {
         if let Some((last, _)) = self.found.last_key_value() {
             self.moved_to = self.moved_to.max(last + 1);
@@ -197,7 +197,7 @@ impl LogIndex {
             self.appended_bytes += u64::from(slot.position.length);
             self.slots.push_front(slot);
         }
-        // Those before a hole were purged, and the mark of that did not come to the disk: see `GroupLog::write_purge`.
+        // Entries before a hole were purged, but the purge mark never became durable: see `GroupLog::write_purge`.
         let purged = std::mem::take(&mut self.found);
         let dead = purged.into_iter().filter_map(|(index, slot)| Some(self.leave(index, &slot, |_| true)?.0)).collect();
         self.cached_from = self.next();
@@ -215,28 +215,30 @@ impl LogIndex {
         self.is_blank() && self.vote.is_none() && self.forgotten.is_none()
     }
 
-    /// There are no entries in it, and none that were purged.
+    /// Returns whether the log has no entries and has purged none.
     pub(crate) fn is_blank(&self) -> bool {
         self.slots.is_empty() && self.purged.is_none() && self.kept.is_empty()
     }
 
-    /// The end of the log when it was forgotten: who has less than that has not all that this replica had once.
+    /// Returns the last log id at the time the log was forgotten. A replica whose log is behind that lacks entries that
+    /// this one once had.
     pub(crate) fn forgotten(&self) -> Option<LogId> {
         self.forgotten
     }
 
-    /// It was forgotten, and has got nothing since: a snapshot beside it lacks its entries.
+    /// Returns whether the log was forgotten and has received nothing since. A leftover snapshot then lacks its
+    /// entries.
     pub(crate) fn is_forgotten(&self) -> bool {
         self.forgotten.is_some() && self.is_blank()
     }
 
-    /// It was forgotten, and does not go as far again yet.
+    /// Returns whether the log was forgotten and has not caught up to its former end.
     pub(crate) fn has_less_than_it_had(&self) -> bool {
         self.last() < self.forgotten
     }
 
-    /// Forgets all but the vote, and how far the log went; gives what is dead by that, but for what was kept: see
-    /// [`Self::release_forgotten`].
+    /// Forgets everything except the vote and the last log id. Returns the dead positions, except those of kept
+    /// entries: see [`Self::release_forgotten`].
     pub(crate) fn forget(&mut self, last: LogId, mark: Position) -> Vec<Position> {
         let emptied = Self { kept: self.kept.emptied(), ..Self::default() };
         let before = std::mem::replace(self, emptied);
@@ -250,8 +252,8 @@ impl LogIndex {
         logged.chain(before.purge_mark).chain(before.forget_mark).collect()
     }
 
-    /// Tells of each record that was kept when the log was forgotten, once. One by one: where all of them lie does not fit into
-    /// memory.
+    /// Calls `dead` once for each entry that was kept when the log was forgotten. Uses a callback because all the
+    /// positions would not fit into memory.
     pub(crate) fn release_forgotten(&mut self, mut dead: impl FnMut(Position)) {
         for kept in std::mem::take(&mut self.once_kept) {
             for (_, position) in kept.iter_from(0) {
@@ -280,7 +282,7 @@ impl LogIndex {
         self.purged
     }
 
-    /// The last entry that was purged, where its term may be too early.
+    /// Returns the last purged entry if its term is a guess, which may be too low.
     pub(crate) fn guessed(&self) -> Option<LogId> {
         self.guessed
     }
@@ -299,17 +301,17 @@ impl LogIndex {
         self.slots.get(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
-    /// Where an entry lies, in the log or kept after that.
+    /// Returns the position of an entry that is in the log, or kept after a purge.
     pub(crate) fn position(&self, index: u64) -> Option<Position> {
         self.kept.find(index).map(|(_, position)| position).or_else(|| Some(self.slot(index)?.position))
     }
 
-    /// Where an entry that was applied lies as whole as it is here: what is kept of it may be less than the log has.
+    /// Returns the position of the most complete copy of an applied entry. A kept copy may hold less than the log's.
     pub(crate) fn whole_position(&self, index: u64) -> Option<Position> {
         self.slot(index).map(|slot| slot.position).or_else(|| Some(self.kept.find(index)?.1))
     }
 
-    /// Where an entry lies; none where nobody needs it any more. An error where that is not known.
+    /// Returns the position of an entry, or `None` if it is no longer needed. Fails if that is unknown.
     pub(crate) fn find(&self, index: u64) -> io::Result<Option<Position>> {
         match self.position(index) {
             Some(position) => Ok(Some(position)),
@@ -317,56 +319,56 @@ impl LogIndex {
         }
     }
 
-    /// How far the log is on the disk, from now on.
+    /// Returns the channel that tracks how much of the log is durable.
     pub(crate) fn on_disk(&self) -> watch::Sender<OnDisk> {
         self.on_disk.clone()
     }
 
-    /// Entries that were purged and are kept, from this one on.
+    /// Returns the purged entries that are kept, from `index` onwards.
     pub(crate) fn kept_from(&self, index: u64) -> impl Iterator<Item = (u64, Position)> {
         self.kept.iter_from(index)
     }
 
-    /// The lengths of those together.
+    /// Returns the total length of the kept entries from `index` onwards.
     pub(crate) fn kept_length_from(&mut self, index: u64) -> u64 {
         self.kept.length_from(index)
     }
 
-    /// No entry behind this one is kept beside the log.
+    /// Returns an upper bound on the indexes of kept entries.
     pub(crate) fn kept_to(&self) -> u64 {
         self.kept.last()
     }
 
-    /// An entry of the log lies there from now on. Returns where it lay; none where the log does not have it.
+    /// Records that a log entry has moved to `position`. Returns its old position, or `None` if it is not in the log.
     pub(crate) fn moved(&mut self, index: u64, position: Position) -> Option<Position> {
         let slot = self.slots.get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)?;
         self.moved_to = self.moved_to.max(index + 1);
         Some(std::mem::replace(&mut slot.position, position))
     }
 
-    /// Keeps an entry no more that the log has; gives where it was kept, and where the log has it.
+    /// Drops the kept copy of an entry that is also in the log. Returns the positions of that copy and of the log's.
     pub(crate) fn free_logged(&mut self, index: u64) -> Option<(Position, Position)> {
         let logged = self.slot(index)?.position;
         Some((self.kept.remove(index)?, logged))
     }
 
-    /// Keeps an entry of this term here; gives where it was kept before.
+    /// Records a kept entry at `position`. Returns the position of its previous kept copy, if any.
     pub(crate) fn keep(&mut self, index: u64, term: u64, position: Position) -> Option<Position> {
         self.kept.insert(index, term, position)
     }
 
-    /// The log is used no more. Whoever still reads it is told so from now on, and not that there is nothing in it.
+    /// Closes the log. Remaining readers get an error from now on, rather than an empty result.
     pub(crate) fn end(&mut self) {
         self.ended = true;
     }
 
-    /// Gives all of it to whoever uses the log next, and ends this one.
+    /// Moves the contents out for the log's next user, and closes this index.
     pub(crate) fn hand_over(&mut self) -> Self {
         let ended = Self { ended: true, ..Self::default() };
         Self { ended: false, ..std::mem::replace(self, ended) }
     }
 
-    /// That somebody uses the log.
+    /// Fails if the log is closed.
     pub(crate) fn in_use(&self) -> io::Result<()> {
         if self.ended {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the replica was let go of"));
@@ -374,31 +376,32 @@ impl LogIndex {
         Ok(())
     }
 
-    /// That nothing was left out of what was given, because it is lost, or because the log is used no more.
+    /// Fails if earlier results may be incomplete, because a page is lost or the log is closed.
     pub(crate) fn whole(&self) -> io::Result<()> {
-        // The loss first: readers take `NotFound` for an entry that is gone, and go on with those behind it.
+        // Report the loss first: readers treat `NotFound` as a freed entry, and continue with the next ones.
         if self.kept.is_broken() { Err(io::Error::other("a page of what is kept is lost")) } else { self.in_use() }
     }
 
-    /// Entries that are kept in segments before this one have indexes within these; none where there are none.
+    /// Returns bounds on the indexes of the kept entries in segments before `segment`, or `None` if there are none.
     pub(crate) fn kept_before(&self, segment: u64) -> Option<(u64, u64)> {
         self.kept.before(segment)
     }
 
-    /// Bytes that the records of entries from this one on take. Of those that were purged, all count that lie in a segment with
-    /// one of them.
+    /// Returns the size of the records of the entries from `index` onwards. Also counts kept entries that share a
+    /// segment with a kept entry in that range.
     pub(crate) fn bytes_from(&self, index: u64) -> u64 {
         let before = usize::try_from(index.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let logged = self.slots.iter().skip(before).map(|slot| slot.position.record_bytes());
         self.kept.bytes_from(index) + logged.sum::<u64>()
     }
 
-    /// The machine needs an entry no more. Returns what is dead by that; an entry that is still in the log is not.
+    /// Frees an entry that the state machine no longer needs. Returns the dead position; an entry still in the log is
+    /// not dead.
     pub(crate) fn free(&mut self, index: u64) -> Option<Position> {
         self.kept.remove(index)
     }
 
-    /// Keeps of these entries only what the machine needs. Tells of each record that is dead by that.
+    /// Drops the kept entries in the range `of` that the state machine does not need, and calls `dead` for each.
     pub(crate) fn sweep(&mut self, of: RangeInclusive<u64>, needs: impl Fn(u64) -> bool, dead: impl FnMut(Position)) {
         self.kept.retain(of, needs, dead);
     }
@@ -415,8 +418,9 @@ impl LogIndex {
         found.chain(cut.into_iter().map(|slot| slot.position)).collect()
     }
 
-    /// The first entry that is not known to be committed, of a log that ends before this state. One is that was applied, or is of
-    /// the state's leader, or came with the state as well; and so are all before it.
+    /// Returns the first entry not known to be committed, if the log ends before the snapshot at `state`. An entry is
+    /// known to be committed if it was applied, has the snapshot's term, or also arrived with the snapshot; so are all
+    /// entries before it.
     pub(crate) fn doubtful_from(&self, applied: u64, state: LogId) -> Option<u64> {
         if self.next() > state.index {
             return None;
@@ -428,8 +432,8 @@ impl LogIndex {
         (self.first.max(applied + 1)..self.next()).rev().take_while(|index| !is_committed(*index)).last()
     }
 
-    /// The same after a start, when nobody knows any more how far the log was applied: as far at least as the state needs entries
-    /// that did not come with it.
+    /// Like `doubtful_from`, after a restart, when the applied index is unknown. The log was applied at least up to the
+    /// last entry that the snapshot needs and that did not arrive with it.
     pub(crate) fn doubtful_after_start(&self, state: LogId, needs: impl Fn(u64) -> bool) -> Option<u64> {
         if self.next() > state.index {
             return None;
@@ -438,7 +442,8 @@ impl LogIndex {
         self.doubtful_from(applied.unwrap_or(0), state)
     }
 
-    /// Purges the log; keeps what the machine needs, and gives what is dead, each as [`Self::leave`] does.
+    /// Purges the log up to `upto`, keeping the entries that the state machine needs. Returns the dead records as
+    /// [`Self::leave`] does.
     pub(crate) fn cut_to(&mut self, upto: LogId, needs: impl Fn(u64) -> bool) -> Vec<(Position, Position)> {
         let mut dead = Vec::new();
         let stays = self.found.split_off(&(upto.index + 1));
@@ -460,11 +465,12 @@ impl LogIndex {
         dead
     }
 
-    /// An entry is in the log no more: keeps it where the machine needs it, and gives what is dead by that, and what has to be
-    /// on the disk first. A copy that came with a snapshot is the only one there until that of the log is.
+    /// Handles an entry that leaves the log, and keeps it if the state machine needs it. Returns the record that is now
+    /// dead, and the one that must be durable first. A copy received with a snapshot is the only durable one until the
+    /// log's copy is synced.
     fn leave(&mut self, index: u64, slot: &Slot, needs: impl Fn(u64) -> bool) -> Option<(Position, Position)> {
-        // What came with a snapshot was committed; what lies in the log may be of a leader that lost its place. Where it is the
-        // same entry, the log has all of it.
+        // A copy received with a snapshot is committed, while the log's may be from a deposed leader. If both are the
+        // same entry, the log's copy is the complete one.
         let is_committed = self.kept.find(index).is_none_or(|(term, _)| term == slot.term);
         let stays = is_committed && needs(index);
         let dead = if stays { self.kept.insert(index, slot.term, slot.position)? } else { slot.position };
@@ -484,8 +490,8 @@ impl LogIndex {
         self.evict_while(|log| log.cached_bytes > CACHE_BYTES && log.cached_from + 1 < log.next());
     }
 
-    /// To be called at each upkeep, with the last entry that is applied: those that were some time ago leave the cache. The last one
-    /// of the log too: however small, it keeps all of the buffer that it came in.
+    /// Evicts entries that were applied some time ago. Call this at each upkeep with the applied index. Even the log's
+    /// last entry is evicted: however small, it pins the whole buffer that it arrived in.
     pub(crate) fn age_cache(&mut self, applied: u64) {
         self.applied_lately.push_back(applied);
         if self.applied_lately.len() > CACHE_UPKEEPS
@@ -506,42 +512,42 @@ impl LogIndex {
         }
     }
 
-    /// The last vote, and its record before this.
+    /// Records the latest vote. Returns the position of the previous vote record.
     pub(crate) fn voted(&mut self, vote: Vote, position: Position) -> Option<Position> {
         self.vote = Some(vote);
         self.vote_record.replace(position)
     }
 
-    /// The last purge, and its mark before this.
+    /// Records the latest purge mark. Returns the position of the previous one.
     pub(crate) fn marked(&mut self, position: Position) -> Option<Position> {
         self.guessed = None;
         self.purge_mark.replace(position)
     }
 
-    /// The last mark of what was forgotten, and that before this.
+    /// Records the latest forget mark. Returns the position of the previous one.
     pub(crate) fn marked_forgotten(&mut self, last: LogId, position: Position) -> Option<Position> {
         self.forgotten = Some(last);
         self.forget_mark.replace(position)
     }
 
-    /// The marks whose records lie in segments before this one.
+    /// Returns the marks whose records are in segments before `segment`.
     pub(crate) fn old_marks(&self, segment: u64) -> OldMarks {
         let old = |position: Option<Position>| position.is_some_and(|position| position.segment < segment);
         OldMarks {
             vote: self.vote.filter(|_| old(self.vote_record)),
-            // The next start would take a guess for known.
+            // Never write a guess: the next start would treat it as certain.
             purged: self.purged.filter(|_| old(self.purge_mark) && self.guessed.is_none()),
             forgotten: self.forgotten.filter(|_| old(self.forget_mark)),
         }
     }
 
-    /// The oldest segment in which an entry lies that was not purged.
+    /// Returns the oldest segment that holds an unpurged entry.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
         let moved = usize::try_from(self.moved_to.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.slots.iter().take(moved.saturating_add(1)).map(|slot| slot.position.segment).min()
     }
 
-    /// Entries of the log.
+    /// Returns the number of entries in the log.
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }

@@ -1,4 +1,4 @@
-//! What is replicated, and how entries reach it.
+//! The replicated state machine, and how entries are applied to it.
 
 use std::{
     io,
@@ -29,7 +29,7 @@ use crate::{
 pub struct Applied {
     /// The entry's index in its group's log.
     pub index: u64,
-    /// The term of the leader that took it.
+    /// The term of the leader that appended it.
     pub term: u64,
     /// Milliseconds since 1970, by that leader's clock.
     pub time: u64,
@@ -38,15 +38,15 @@ pub struct Applied {
 /// A replicated state: every replica applies the same commands in the same order, and ends in the same state. No clock,
 /// no random, no I/O.
 ///
-/// Its state may speak of commands that it has applied, by their index, instead of holding what is in them: such an entry
-/// stays in the log's journal until the machine gives it free ([`Group::command`](crate::Group::command) reads it).
+/// The state may refer to applied commands by index instead of holding their contents. Such an entry stays in the
+/// journal until the machine frees it, and [`Group::command`](crate::Group::command) reads it.
 pub trait Machine: Send + 'static {
-    /// Applies a command and gives the answer for whoever proposed it; puts the indexes of entries that it needs no more
-    /// into `freed`. A command that cannot be read changes nothing.
+    /// Applies a command and returns the response for its proposer. Adds the indexes of entries that it no longer needs
+    /// to `freed`. A malformed command changes nothing.
     fn apply(&mut self, at: Applied, command: Bytes, freed: &mut Vec<u64>) -> Bytes;
 
-    /// Whether a newer version wrote what was to be applied last, and this one does not know it. The replica stops there: were
-    /// it passed over, no other one would have the same state.
+    /// Returns whether the last command came from a newer version and is unknown to this one. The replica then stops:
+    /// skipping the command would make its state diverge from the others'.
     fn is_outgrown(&self) -> bool {
         false
     }
@@ -57,31 +57,31 @@ pub trait Machine: Send + 'static {
         false
     }
 
-    /// About how many bytes the entries that it needs would take in the log with only what it needs of them. None where it does
-    /// not count that: all of each is taken to be needed then. Asked every second.
+    /// Returns the approximate size of the needed entries after compaction. `None` means that the machine does not
+    /// track this, and each entry counts in full. Called every second.
     fn needed_bytes(&self) -> Option<u64> {
         None
     }
 
-    /// A command that it needs, with only what it needs of it.
+    /// Returns a needed command, reduced to the parts that the machine still needs.
     fn compact(&self, index: u64, command: Bytes) -> Bytes {
         let _ = index;
         command
     }
 
-    /// The whole state as it is now, without the entries that it needs. Called with the machine locked: what takes long
-    /// is left to the writing.
+    /// Captures the whole current state, without the entries that it needs. Called with the machine locked, so leave
+    /// slow work until the state is written.
     fn snapshot(&self) -> Box<dyn State>;
 
-    /// Takes the whole state from what [`Machine::snapshot`] of this or an earlier version wrote.
+    /// Replaces the whole state with one that [`Machine::snapshot`] of this or an earlier version wrote.
     ///
     /// # Errors
     ///
-    /// A sentence that says what could not be read. The state is then as before.
+    /// A message that says what could not be read. The state is then unchanged.
     fn restore(&mut self, from: &mut StateReader) -> Result<(), String>;
 
-    /// Does the same, for a machine that others ask meanwhile: they wait for as long as it is locked. To be done otherwise
-    /// where a state may be large.
+    /// Like `restore`, for a machine with concurrent users, who wait while it is locked. Override this if the state can
+    /// be large.
     ///
     /// # Errors
     ///
@@ -99,22 +99,22 @@ pub(crate) fn lock<M>(machine: &Mutex<M>) -> MutexGuard<'_, M> {
     machine.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A machine, as openraft sees it.
+/// Adapts a state machine to openraft.
 pub(crate) struct Host<M> {
     machine: Arc<Mutex<M>>,
     log: GroupLog,
     file: SnapshotFile,
-    /// Where the machine has pages of its state.
+    /// The store for the pages of the machine's state.
     pages: Arc<dyn PageStore>,
     applied: Option<LogId>,
-    /// Its index, for the log.
+    /// The applied index, shared with the log.
     applied_to: Arc<AtomicU64>,
     membership: StoredMembership,
-    /// The snapshot that it began with, until there may be another one: openraft wants it twice at the start.
+    /// The initial snapshot, cached until there may be a newer one. Openraft requests it twice at startup.
     found: Option<Snapshot>,
 }
 
-/// A machine, as its log asks it.
+/// The log's handle for querying the state machine.
 struct Asked<M> {
     machine: Arc<Mutex<M>>,
     applied_to: Arc<AtomicU64>,
@@ -122,13 +122,13 @@ struct Asked<M> {
 }
 
 impl<M: Machine> Asked<M> {
-    /// It has applied this entry, and so has something to say about it.
+    /// Returns whether the machine has applied the entry, and so can answer for it.
     fn knows(&self, index: u64) -> bool {
         index <= self.applied_to.load(Ordering::Acquire)
     }
 }
 
-/// Whatever a machine says that has lost a page of its state is not believed, which shows once it has said it.
+/// The answers of a machine that has lost a page of its state are not trusted. The loss shows only after the query.
 impl<M: Machine> Needs for Asked<M> {
     fn needs(&self, index: u64) -> bool {
         #[cfg(feature = "simulation")]
@@ -147,7 +147,7 @@ impl<M: Machine> Needs for Asked<M> {
     }
 
     fn needed_bytes(&self) -> Option<(u64, u64)> {
-        // Read first: what is applied meanwhile counts twice, and never not at all.
+        // Read the index first, so that entries applied meanwhile are counted twice rather than missed.
         let applied = self.applied_to.load(Ordering::Acquire);
         let bytes = lock(&self.machine).needed_bytes()?;
         (!self.pages.is_broken()).then_some((applied, bytes))
@@ -155,7 +155,7 @@ impl<M: Machine> Needs for Asked<M> {
 }
 
 impl<M: Machine> Host<M> {
-    /// The machine, brought to the state of its last snapshot; the log keeps what that needs. Blocks for as long as that takes.
+    /// Restores the machine from its last snapshot, and has the log keep the entries that it needs. Blocks until done.
     pub(crate) fn new(
         machine: Arc<Mutex<M>>,
         log: GroupLog,
@@ -163,7 +163,7 @@ impl<M: Machine> Host<M> {
         pages: Arc<dyn PageStore>,
     ) -> io::Result<Self> {
         if log.index().is_forgotten() {
-            // The disk may have refused that when the replica left.
+            // The removal may have failed when the replica left.
             file.remove_blocking()?;
         }
         let (applied_to, membership) = (Arc::default(), StoredMembership::default());
@@ -193,7 +193,7 @@ impl<M: Machine> Host<M> {
     }
 }
 
-/// Brings a machine to a state. Blocks for as long as that takes.
+/// Restores `machine` from `saved`. Blocks until done.
 fn restore<M: Machine>(machine: &Mutex<M>, saved: Saved) -> io::Result<()> {
     let mut from = StateReader::new(saved);
     let restored = M::restore_shared(machine, &mut from);
@@ -255,7 +255,8 @@ impl<M: Machine> RaftStateMachine<Types> for Host<M> {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Saved) -> Result<(), io::Error> {
         let Snapshot { meta, snapshot } = self.file.write(&self.log, meta.clone(), Box::new(snapshot)).await?;
         if let Some(state) = meta.last_log_id {
-            // Before the machine has the state: whoever reads by that would take these entries for those that it speaks of.
+            // Truncate before restoring, or readers would mistake these entries for the ones that the new state refers
+            // to.
             let (log, applied) = (self.log.clone(), self.applied.map_or(0, |id| id.index));
             blocking(move || log.cut_doubtful(applied, state)).await?;
         }
@@ -267,14 +268,15 @@ impl<M: Machine> RaftStateMachine<Types> for Host<M> {
             Ok(())
         })
         .await?;
-        // Its leader counts on it from now on: the next start must not take it for what was left of a replica that left.
+        // The leader relies on the snapshot from now on, so the next start must not mistake it for a leftover of a
+        // removed replica.
         match meta.last_log_id {
             Some(last) => self.log.begin_after(last).await,
             None => Ok(()),
         }
     }
 
-    /// Asked before each attempt to send it, also to who is away. Nothing is applied meanwhile.
+    /// Called before each attempt to send the snapshot, even to an unreachable peer. Nothing is applied meanwhile.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         if self.found.as_ref().is_some_and(|found| !found.snapshot.has_broken_seal()) {
             return Ok(self.found.clone());
@@ -293,7 +295,7 @@ pub(crate) struct Builder {
     file: SnapshotFile,
 }
 
-/// A state that is an error where part of it is lost.
+/// A state that fails to write if one of its pages is lost.
 struct WholeState {
     state: Box<dyn State>,
     pages: Arc<dyn PageStore>,
@@ -306,7 +308,7 @@ impl State for WholeState {
     }
 }
 
-/// Where a page is lost, what the machine says may be wrong: nobody is to believe it.
+/// Fails if a page is lost, because the machine's answers may then be wrong.
 fn whole(pages: &dyn PageStore) -> io::Result<()> {
     if pages.is_broken() { Err(io::Error::other("a page of the state is lost")) } else { Ok(()) }
 }
@@ -322,7 +324,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
             .take()
             .ok_or_else(|| io::Error::other("this snapshot was built already"))?;
         let written = self.file.write(&self.log, self.meta.clone(), state).await?;
-        // Openraft takes only this of it. Told of a later state that came in, it would purge the log before that is installed.
+        // Openraft uses only the metadata. Given that of a later, received snapshot, it would purge the log before that
+        // one is installed.
         Ok(Snapshot { meta: self.meta.clone(), ..written })
     }
 }

@@ -1,4 +1,4 @@
-//! The messages between the replicas of a group, and who carries them.
+//! The messages between the replicas of a group, and their transport.
 
 use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
@@ -32,19 +32,19 @@ pub(crate) const PRE_VOTE: u8 = 3;
 pub(crate) const SNAPSHOT: u8 = 4;
 pub(crate) const TRANSFER: u8 = 5;
 
-/// What a piece of a snapshot is: its beginning, answered by the index up to which the other has all entries that the
-/// state needs; entries that it needs; a part of the state.
+/// The kinds of snapshot chunk: the start, entries that the state needs, and a part of the state. The receiver answers
+/// the start with the index up to which it has all needed entries.
 pub(crate) const SNAPSHOT_BEGINS: u8 = 0;
 pub(crate) const SNAPSHOT_ENTRIES: u8 = 1;
 pub(crate) const SNAPSHOT_STATE: u8 = 2;
 
 /// Bytes of a snapshot sent at a time.
 pub(crate) const CHUNK: usize = 512 << 10;
-/// How long so many bytes may take to be sent and written, or to be installed. Whoever is out of reach is noticed sooner, by who
-/// carries the messages.
+/// The time allowed to send and write `CHUNK` bytes, or to install them. The transport detects an unreachable peer
+/// sooner.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Which of the connections to another node a message takes, so that what is urgent never waits behind what is big.
+/// Selects the connection to a peer that a message uses, so that urgent messages never wait behind large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Votes and heartbeats: small and urgent.
@@ -55,7 +55,8 @@ pub enum Lane {
 
 /// Carries messages between nodes. Cheap to call; each call ends within its timeout.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request to a group's replica on another node, and gives its answer ([`Group::handle`](crate::Group::handle)).
+    /// Sends a request to a group's replica on another node, and returns its response
+    /// ([`Group::handle`](crate::Group::handle)).
     fn call(
         &self,
         target: NodeId,
@@ -65,7 +66,8 @@ pub trait Transport: Send + Sync + 'static {
         timeout: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send + '_>>;
 
-    /// Whether there is a connection for [`Lane::Bulk`] to a node now. Only a transport whose lanes can fail one by one has to say.
+    /// Returns whether [`Lane::Bulk`] is connected to a node. Only a transport whose lanes can fail independently needs
+    /// to override this.
     fn carries_entries(&self, _target: NodeId) -> bool {
         true
     }
@@ -82,7 +84,7 @@ pub enum TransportError {
         /// Why.
         reason: String,
     },
-    /// It did not answer in time, or not with an answer.
+    /// The node did not send a valid response in time.
     #[error("node {node} did not answer: {reason}")]
     Failed {
         /// The node.
@@ -119,7 +121,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// One group's way to its replica on another node.
+/// A group's connection to its replica on a peer.
 pub(crate) struct Connection {
     group: GroupId,
     target: NodeId,
@@ -138,7 +140,7 @@ impl Connection {
         })
     }
 
-    /// Sends the entries that the state needs, and then the state. What the other has already is not sent again.
+    /// Sends the entries that the state needs, and then the state. Skips the entries that the peer already has.
     async fn send_snapshot(
         &self,
         vote: &Vote,
@@ -171,7 +173,7 @@ impl Connection {
             let last = offset + chunk.len() as u64 == snapshot.snapshot.length();
             if let Some((seal, checksum)) = &mut check {
                 checksum.add(&chunk);
-                // With the last piece it would be installed.
+                // Verify before sending the last chunk, which makes the peer install the snapshot.
                 if last && !seal.matches(checksum) {
                     seal.set_broken();
                     return Err(unreadable(io::Error::other("the snapshot is not as it was written")));
@@ -192,8 +194,8 @@ impl Connection {
         }
     }
 
-    /// Sends a piece of a snapshot, with which so many bytes are installed; gives their vote, and up to where they have the
-    /// entries.
+    /// Sends one snapshot chunk, which makes the peer install `installed` bytes. Returns the peer's vote, and the index
+    /// up to which it has the entries.
     async fn send_piece(
         &self,
         vote: &Vote,
@@ -214,11 +216,11 @@ impl Connection {
     }
 }
 
-/// The entries behind `have` that go in the next piece of a snapshot, and whether that is full. Only the last one is not: a replica
-/// in its last segment takes no other.
+/// Returns the entries after `have` for the next snapshot chunk, and whether the chunk is full. Every chunk but the
+/// last is full: a replica in its last segment accepts only a partial one.
 async fn next_piece(log: &GroupLog, mut have: u64, upto: u64) -> io::Result<(Vec<KeptEntry>, bool)> {
     let (mut entries, mut bytes) = (Vec::new(), 0);
-    // Those that are given free between being looked up and being read leave room for others.
+    // Entries that are freed between lookup and read leave room for others.
     while bytes < CHUNK {
         let (of, from, room) = (log.clone(), have.saturating_add(1), CHUNK - bytes);
         let places = reading(move || of.places_needed(from, upto, room)).await?;
@@ -232,7 +234,7 @@ async fn next_piece(log: &GroupLog, mut have: u64, upto: u64) -> io::Result<(Vec
     Ok((entries, bytes >= CHUNK))
 }
 
-/// How long so many bytes may take.
+/// Returns the timeout for `bytes` bytes.
 pub(crate) fn time_for(bytes: usize) -> Duration {
     CHUNK_TIMEOUT * u32::try_from(bytes.div_ceil(CHUNK)).unwrap_or(u32::MAX).max(1)
 }
@@ -264,8 +266,8 @@ impl RaftNetworkV2<Types> for Connection {
         let mut out = BytesMut::with_capacity(128 + size);
         out.write_u8(APPEND);
         codec::put_append(&mut out, &request);
-        // The library's limit is the time between two heartbeats: right for one, and too short for a large entry, which would
-        // be sent again and again.
+        // Openraft's timeout is the heartbeat interval. That suits a heartbeat, but a large entry would time out and be
+        // resent repeatedly.
         let (lane, limit) = match request.entries.is_empty() {
             true => (Lane::Control, option.hard_ttl()),
             false => (self.lane, time_for(out.len())),
@@ -326,7 +328,7 @@ impl RaftNetworkV2<Types> for Connection {
         out.write_u8(TRANSFER);
         codec::put_transfer(&mut out, &request);
         let answer = self.call(Lane::Control, out, option.hard_ttl()).await?;
-        // Where it was refused, the election that does not come tells the leader so.
+        // If the transfer is refused, the leader notices because no election follows.
         match answer.first() {
             Some(1) => Ok(Ok(())),
             _ => Err(RPCError::Network(NetworkError::new(&io::Error::other("the transfer was refused")))),

@@ -1,7 +1,8 @@
-//! Snapshots that are on their way to other replicas, which go on with the entries behind them.
+//! Tracks the snapshots in flight to other replicas, which will need the entries that follow them.
 //!
-//! Openraft purges no entry that it is about to send, but it does not count those behind a snapshot among them until that has
-//! arrived. Were they gone by then, the replica would need the next snapshot, and so on for as long as much is written.
+//! Openraft does not purge entries that it is about to send, but counts those after a snapshot only once the snapshot
+//! has arrived. If they were purged by then, the replica would need another snapshot, and so on for as long as the
+//! write load is high.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -10,52 +11,55 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long a snapshot counts after it has arrived: until openraft has heard of that, and keeps the entries by itself.
+/// How long a snapshot still counts after it has arrived, so that openraft can notice and retain the entries itself.
 const AFTER_ARRIVAL: Duration = Duration::from_secs(2);
 
-/// A state is sent in vain for so many times its bytes before a later one is made, so that this costs less than the attempts do.
+/// A new snapshot is taken after failed transfers have sent this many times its size, so that taking it costs less than
+/// the attempts.
 const TIMES_IN_VAIN: u64 = 4;
 
-/// A group's snapshots that are on their way. Clones are the same.
+/// A group's snapshots in flight. Clones share their state.
 #[derive(Clone, Default)]
 pub(crate) struct Outgoing(Arc<Mutex<Snapshots>>);
 
-/// Each by the index of its last entry.
+/// Snapshots, each identified by its last index.
 #[derive(Default)]
 struct Snapshots {
     under_way: Vec<u64>,
-    /// With the time until which they count.
+    /// Arrived snapshots, each with the time until which it counts.
     arrived: Vec<(u64, Instant)>,
-    /// Bytes of states that were sent and did not come to their end, since a snapshot was last asked for.
+    /// The state bytes sent in failed transfers since a snapshot was last requested.
     in_vain: u64,
 }
 
 impl Outgoing {
-    /// A snapshot up to this entry is on its way, until what this gives is dropped.
+    /// Registers a snapshot up to index `last` as in flight, until the returned guard is dropped.
     pub(crate) fn begin(&self, last: u64) -> Sending<'_> {
         self.snapshots().under_way.push(last);
         Sending { outgoing: self, last }
     }
 
-    /// The last entry of the earliest one. Not of one behind which entries are `purged` already: to keep the rest is of no use.
+    /// Returns the last index of the earliest snapshot. Ignores snapshots before `purged`: some entries after them are
+    /// gone, so retaining the rest is useless.
     pub(crate) fn earliest(&self, purged: u64, now: Instant) -> Option<u64> {
         let snapshots = self.snapshots();
         let arrived = snapshots.arrived.iter().filter(|(_, until)| now < *until).map(|(last, _)| *last);
         snapshots.under_way.iter().copied().chain(arrived).filter(|last| *last >= purged).min()
     }
 
-    /// An attempt has failed after so many bytes of its state.
+    /// Records a transfer that failed after `bytes` bytes of its state.
     pub(crate) fn failed_after(&self, bytes: u64) {
         let mut snapshots = self.snapshots();
         snapshots.in_vain = snapshots.in_vain.saturating_add(bytes);
     }
 
-    /// Whether a snapshot of so many bytes was sent in vain for long enough. A later one may be smaller, and fit.
+    /// Returns whether transfers of a snapshot of size `bytes` have failed for long enough. A later one may be smaller,
+    /// and fit.
     pub(crate) fn wants_later_than(&self, bytes: u64) -> bool {
         self.snapshots().in_vain > bytes.saturating_mul(TIMES_IN_VAIN)
     }
 
-    /// A later snapshot is asked for.
+    /// Resets the count of failed bytes when a new snapshot is requested.
     pub(crate) fn count_anew(&self) {
         self.snapshots().in_vain = 0;
     }
@@ -65,14 +69,14 @@ impl Outgoing {
     }
 }
 
-/// One attempt to send a snapshot. One that fails keeps nothing: the next is made with the newest snapshot.
+/// One attempt to send a snapshot. A failed one retains no entries, because the next uses the newest snapshot.
 pub(crate) struct Sending<'a> {
     outgoing: &'a Outgoing,
     last: u64,
 }
 
 impl Sending<'_> {
-    /// The other replica has given its last answer.
+    /// Records that the other replica has sent its final response.
     pub(crate) fn arrived(self, now: Instant) {
         let mut snapshots = self.outgoing.snapshots();
         snapshots.arrived.retain(|(_, until)| now < *until);

@@ -1,5 +1,5 @@
-//! A file for pages that nobody looks at: `<directory>/pages`. It lives as long as the process; the next one begins it
-//! anew, from snapshots and log.
+//! The file that idle pages are swapped out to: `<directory>/pages`. It is valid only for this process; the next one
+//! rebuilds it from snapshots and logs.
 
 use std::{
     collections::BTreeMap,
@@ -17,9 +17,9 @@ use ferrymq_pages::{PageStore, Slot};
 
 use crate::damage::Failure;
 
-/// The file of a node's data directory.
+/// The file's name in a node's data directory.
 pub(crate) const NAME: &str = "pages";
-/// Pages take whole cells of so many bytes, so that one that went makes room for another.
+/// The allocation unit in bytes. Pages take whole cells, so that a freed page's space can be reused.
 const CELL: u64 = 512;
 
 /// Pages of all groups of a node.
@@ -31,18 +31,18 @@ pub(crate) struct PageFile {
     failure: Failure,
 }
 
-/// What is where in the file.
+/// The allocation state of the file.
 #[derive(Default)]
 struct Space {
-    /// None until the first page is put there, and where the file cannot be made.
+    /// `None` until the first page is stored, or if the file cannot be created.
     file: Option<Arc<dyn DiskFile>>,
     /// Cells that were ever used.
     cells: u64,
-    /// Pages that are there.
+    /// The number of stored pages.
     pages: u64,
-    /// First cells of free places, by how many cells they have.
+    /// The first cell of each free extent, keyed by its length in cells.
     free: BTreeMap<u64, Vec<u64>>,
-    /// It was said that the file cannot be written, and it could not be since.
+    /// Whether a write error was logged and no write has succeeded since.
     told: bool,
 }
 
@@ -51,7 +51,7 @@ impl PageFile {
         Self { disk, path, space: Mutex::default(), broken: AtomicBool::new(false), failure }
     }
 
-    /// Removes what an earlier process left, where no page was put there by this one.
+    /// Removes an earlier process's file, unless this process has already stored a page.
     pub(crate) fn remove_unused(&self) -> io::Result<()> {
         if self.space().file.is_some() {
             return Ok(());
@@ -65,7 +65,7 @@ impl PageFile {
     fn try_put(&self, space: &mut Space, page: &[u8]) -> io::Result<Slot> {
         let length = u32::try_from(page.len()).map_err(io::Error::other)?;
         if space.pages == 0 {
-            // Nobody has a place in it: its space goes back to the disk.
+            // The file holds no pages, so truncate it to free its space.
             *space = Space { file: Some(self.disk.create(&self.path)?), told: space.told, ..Space::default() };
         }
         let Some(file) = space.file.clone() else { return Err(io::Error::from(io::ErrorKind::NotFound)) };
@@ -125,7 +125,7 @@ impl PageStore for PageFile {
     fn get(&self, slot: Slot) -> Option<Bytes> {
         let read = self.try_get(slot);
         read.inspect_err(|error| {
-            // Before it is told, so that nobody who hears of it finds it whole.
+            // Set the flag before reporting, so that no listener finds the store intact.
             self.broken.store(true, Ordering::SeqCst);
             self.failure.lost_page(&self.path, slot.offset, error);
         })

@@ -1,8 +1,8 @@
-//! A replica of a new group, made of what an archive has of an old one, or another replica.
+//! Builds a replica of a new group from the archive of an old group, or from another replica.
 //!
-//! What comes is given to the replica as a leader would: it lands in the journal, is applied, and the log is kept short
-//! meanwhile. There is no such leader: its number is that of no node, and its last entry names the members, who elect one of
-//! themselves then. A replica that was stopped in between goes on where it was.
+//! The data is fed to the replica as if by a leader: it is written to the journal and applied, while the log is kept
+//! short. That leader is fictitious, with an id that no node has. Its last entry names the members, who then elect a
+//! real one. An interrupted replica resumes where it stopped.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Who leads while a replica is filled from an archive: no node has this number.
+/// The leader id while a replica is filled from an archive. No node has this id.
 const ARCHIVE: NodeId = NodeId::MAX;
 
 /// A replica cannot be filled from an archive.
@@ -34,36 +34,36 @@ pub struct RefillError {
 }
 
 impl<M: Machine> Group<M> {
-    /// The index of the entry that comes next; 0 where there is nothing yet.
+    /// Returns the index of the next entry, or 0 if the log has none yet.
     #[must_use]
     pub fn refilled_to(&self) -> u64 {
         let index = self.log.index();
         index.last().map_or(0, |last| last.index + 1)
     }
 
-    /// Term and index of the last entry of the log; zeros where there is none. Of replicas that are left of a group, the one with
-    /// the highest has all that the others have of what was committed.
+    /// Returns the term and index of the log's last entry, or zeros if there is none. Among a group's surviving
+    /// replicas, the one with the highest has every committed entry that the others have.
     #[must_use]
     pub fn last_entry(&self) -> (u64, u64) {
         self.log.index().last().map_or((0, 0), |last| (last.leader_id.term, last.index))
     }
 
-    /// Applies all that is in the log, also what is not known to be committed: too few others are left who could say whether it is.
-    /// Only for a group that is given up: one that may go on would have two histories by this.
+    /// Applies the whole log, including entries not known to be committed, because too few replicas are left to tell.
+    /// Only for an abandoned group: one that may continue would end up with two histories.
     ///
     /// # Errors
     ///
-    /// [`RefillError`]: somebody wants to lead it.
+    /// [`RefillError`]: another node is trying to lead the group.
     pub async fn apply_all(&self) -> Result<(), RefillError> {
         let (last, term) = {
             let index = self.log.index();
             (index.last(), index.vote().map_or(0, |vote| vote.leader_id.term))
         };
-        // Whoever leads in a later term is followed.
+        // The replica follows any leader with a later term.
         self.append_in_term(term + 1, last, Vec::new()).await
     }
 
-    /// A base begins.
+    /// Starts receiving a base.
     ///
     /// # Errors
     ///
@@ -72,7 +72,7 @@ impl<M: Machine> Group<M> {
         self.begin_incoming().await.map_err(|reason| self.refill_error(reason))
     }
 
-    /// Entries that the base needs.
+    /// Stores entries that the base needs.
     ///
     /// # Errors
     ///
@@ -81,12 +81,11 @@ impl<M: Machine> Group<M> {
         self.keep_incoming(entries).await.map_err(|reason| self.refill_error(reason))
     }
 
-    /// A part of the base's state. With the last part the machine has the state, which is that after the entry of this term
-    /// and index.
+    /// Stores a part of the base's state. The last part installs it as the state after the entry at `term` and `index`.
     ///
     /// # Errors
     ///
-    /// [`RefillError`]: it cannot be written, or somebody leads already.
+    /// [`RefillError`]: the part cannot be written, or the group already has a leader.
     pub async fn base_state(
         &self,
         (term, index): (u64, u64),
@@ -105,8 +104,8 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Forgets what has come of bases that did not come to their end, also before this replica was last stopped. To be called
-    /// before it gets anything older in their place: its log may end before their entries then, and new ones get their indexes.
+    /// Forgets all partly received bases, including those from before this replica last stopped. Call this before
+    /// loading anything older instead: the log may then end before their entries, and new entries reuse those indexes.
     ///
     /// # Errors
     ///
@@ -115,22 +114,22 @@ impl<M: Machine> Group<M> {
         self.forget_incoming().await.map_err(|reason| self.refill_error(reason))
     }
 
-    /// Applies what came before this replica was stopped, if anything did: that it was committed is not on the disk, and
-    /// nobody else says it. Only for one that has no members yet: one that led would apply what no majority has.
+    /// Applies any entries received before this replica stopped: the commit index is not on disk, and nobody else
+    /// reports it. Only for a replica without members yet: a former leader would apply entries that no majority has.
     ///
     /// # Errors
     ///
-    /// [`RefillError`]: somebody leads already.
+    /// [`RefillError`]: the group already has a leader.
     pub async fn resume_refill(&self) -> Result<(), RefillError> {
         let last = self.log.index().last();
         self.append_as_archive(last, Vec::new()).await
     }
 
-    /// Entries of the log that come next; returns when they are on the disk and applied.
+    /// Appends the next log entries. Returns once they are durable and applied.
     ///
     /// # Errors
     ///
-    /// [`RefillError`]: they do not follow what is there, or somebody leads already.
+    /// [`RefillError`]: the entries do not continue the log, or the group already has a leader.
     pub async fn refill(&self, part: Committed) -> Result<(), RefillError> {
         let entries = (part.first..).zip(part.entries).map(|(index, LogEntry { term, time, command })| {
             let payload = command.map_or(Payload::Blank, |bytes| Payload::Normal(Command::whole(time, bytes)));
@@ -140,7 +139,7 @@ impl<M: Machine> Group<M> {
         self.append_as_archive(before, entries.collect()).await
     }
 
-    /// All has come: these are the members from now on. One of them leads soon.
+    /// Finishes the refill by making `voters` the members. One of them becomes leader soon.
     ///
     /// # Errors
     ///
@@ -176,8 +175,8 @@ impl<M: Machine> Group<M> {
         self.append_in_term(self.archive_term(term), before, entries).await
     }
 
-    /// The term in which the archive gives what is of this one. A term is on the disk before its entries or its base are: who was
-    /// stopped in between follows nobody in an earlier one, also after that base was abandoned.
+    /// Returns the term in which the archive sends data of `term`. A term is durable before its entries or base are, so
+    /// a replica that stopped in between rejects earlier terms, even after that base was abandoned.
     fn archive_term(&self, term: u64) -> u64 {
         let voted = self.log.index().vote().filter(|vote| vote.leader_id.voted_for == ARCHIVE);
         voted.map_or(term, |vote| vote.leader_id.term.max(term))
@@ -215,7 +214,7 @@ impl<M: Machine> Group<M> {
             }
             metrics.changed().await.map_err(|error| self.refill_error(error.to_string()))?;
         }
-        // It is in an archive: none of it is kept for another one, which begins with a base.
+        // These entries came from an archive. Do not retain them for the next archive, which starts with a base.
         self.hold_from(last.index + 1).await.map_err(|error| self.refill_error(error.to_string()))
     }
 

@@ -1,4 +1,4 @@
-//! Writes again what is needed of old segments, so that these can go.
+//! Compaction: rewrites the needed entries of old segments, so that those segments can be deleted.
 
 use std::io;
 
@@ -14,23 +14,23 @@ use crate::{
     machine::Machine,
 };
 
-/// Bytes of entries that are written again in one go.
+/// The bytes of entries to rewrite in one batch.
 const REWRITTEN_BYTES: usize = 4 << 20;
-/// Places of entries that are looked at with the log locked.
+/// The number of entry positions to examine while holding the log's lock.
 const LOOKED_AT_A_TIME: usize = 16_384;
 
 impl<M: Machine> Group<M> {
-    /// Writes again what is needed of segments before this one.
+    /// Rewrites the needed entries in segments before `clean_before`.
     ///
-    /// Each step looks anew where entries lie, so the log may be shortened between two. No purge is asked for within one: a copy that
-    /// came with a snapshot could be read before its entry is applied, and take the place of the whole one after that is purged. One
-    /// that was asked for before may be done at any time.
+    /// Each step looks up the positions again, so the log may be shortened between steps. No purge is requested during
+    /// a step: a copy received with a snapshot could be read before its entry is applied, and replace the full entry
+    /// after that is purged. A purge requested earlier may run at any time.
     pub(crate) async fn rewrite(&self, clean_before: u64) -> io::Result<()> {
         let mut passed = Again::default();
         let mut next = self.log.keeps_before(clean_before).then_some(0);
         while let Some(from) = next {
             let Some(_step) = self.step_of_upkeep().await else { return Ok(()) };
-            // Asked each time: publishers may take the room meanwhile.
+            // Check at every step: publishers may use up the space meanwhile.
             next = self.rewrite_some(self.store.clean_now(clean_before), from, &mut passed).await?;
         }
         let mut next = self.log.begins_before(clean_before).then_some(0);
@@ -41,7 +41,7 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// Goes on from an entry; gives the next one to go on from, where there may be more.
+    /// Rewrites a batch of kept entries starting at `from`. Returns the index to resume from, if there may be more.
     async fn rewrite_some(&self, clean_before: u64, from: u64, passed: &mut Again) -> io::Result<Option<u64>> {
         let log = self.log.clone();
         let compacted = blocking(move || {
@@ -57,7 +57,7 @@ impl<M: Machine> Group<M> {
         let these = Again { read, written: bytes_in_journal(&entries) };
         if !self.store.may_write_again(these, *passed) {
             *passed = Again { read: passed.read + these.read, written: passed.written + these.written };
-            // Those behind them may shrink more, and by so much that these fit the next time.
+            // Later entries may shrink more, enough for these to fit next time.
             return Ok(next);
         }
         self.store.writes_again(these.written);
@@ -67,8 +67,8 @@ impl<M: Machine> Group<M> {
         Ok(next)
     }
 
-    /// The same for entries of the log. Those that were applied leave it with the next state; the others stay for as long as a
-    /// majority is away.
+    /// Like `rewrite_some`, for unapplied log entries. Applied ones leave the log with the next snapshot; the others
+    /// stay for as long as there is no quorum.
     async fn move_some(&self, clean_before: u64, from: u64) -> io::Result<Option<u64>> {
         let applied = self.raft().metrics().borrow_watched().last_applied;
         let (log, from) = (self.log.clone(), from.max(applied.map_or(0, |id| id.index + 1)));
@@ -84,18 +84,18 @@ impl<M: Machine> Group<M> {
 }
 
 impl GroupLog {
-    /// Whether an entry is kept in a segment before this one.
+    /// Returns whether a kept entry is in a segment before `segment`.
     fn keeps_before(&self, segment: u64) -> bool {
         self.index().kept_before(segment).is_some()
     }
 
-    /// Whether an entry of the log lies in a segment before this one.
+    /// Returns whether a log entry is in a segment before `segment`.
     fn begins_before(&self, segment: u64) -> bool {
         self.index().oldest_segment().is_some_and(|oldest| oldest < segment)
     }
 
-    /// Entries from an index on that are kept in segments before this one, some at a time; and the index to go on from, where
-    /// there may be more. Blocks for reads of the disk.
+    /// Returns a batch of the kept entries from index `from` that are in segments before `segment`, and the index to
+    /// resume from if there may be more. Blocks on disk reads.
     fn kept_before(&self, segment: u64, from: u64) -> io::Result<(Vec<KeptEntry>, Option<u64>)> {
         let (places, next) = {
             let index = self.index();
@@ -106,13 +106,13 @@ impl GroupLog {
     }
 }
 
-/// Bytes that the records of these entries take, with their heads.
+/// Returns the size of the records of `entries`, including headers.
 fn bytes_in_journal(entries: &[KeptEntry]) -> u64 {
     entries.iter().map(|(_, record)| record_bytes(u32::try_from(record.len()).unwrap_or(u32::MAX))).sum()
 }
 
-/// Of these entries, those that lie in segments before this one, some at a time; and the entry to go on from, where there may be
-/// more.
+/// Returns a batch of those `entries` that are in segments before `segment`, and the index to resume from if there may
+/// be more.
 pub(crate) fn some_before(
     segment: u64,
     entries: impl Iterator<Item = (u64, Position)>,

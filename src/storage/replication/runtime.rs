@@ -1,4 +1,4 @@
-//! openraft's runtime: tokio's, with time for a vote on a slow disk.
+//! The runtime for openraft: tokio's, with timeouts long enough for a vote on a slow disk.
 
 use std::{fmt, future::Future, time::Duration};
 
@@ -44,9 +44,9 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
-    /// Openraft gives a vote only the least time of an election, which cannot be raised without making every failover slower.
-    /// It limits by this its requests to other replicas, each of which `network.rs` gives a limit of its own, and else only how
-    /// long it looks for the reason of an answer that was dropped.
+    /// Openraft limits a vote request to the minimum election timeout, which cannot be raised without slowing every
+    /// failover. It uses this function for its requests to other replicas, which have their own timeouts in
+    /// `network.rs`, and otherwise only while it looks for the cause of a dropped response.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         TokioRuntime::timeout(duration.max(VOTE_TIMEOUT), future)
     }

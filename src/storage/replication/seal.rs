@@ -1,20 +1,21 @@
-//! What is remembered of a snapshot's file, so that it need not be read whole before each attempt to send it.
+//! A cached fingerprint of a snapshot file, which avoids reading the whole file before each attempt to send it.
 //!
-//! The state is checked as it is sent instead, and its last piece goes only where all was as it was written: without that one
-//! nothing is installed. Else the seal is broken, and the next attempt begins by reading the file whole, which reports damage.
+//! The state is verified while it is sent instead. Its last chunk, without which nothing is installed, is sent only if
+//! the checksum matches. Otherwise the seal is broken, and the next attempt starts by reading the whole file, which
+//! reports the damage.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferrymq_journal::DiskFile;
 
-/// A snapshot's file as it was written, or last checked. Keeps no file open.
+/// The fingerprint of a snapshot file when it was written or last verified. Keeps no file open.
 #[derive(Debug)]
 pub(crate) struct Seal {
-    /// Of the head and the state.
+    /// Covers the header and the state.
     checksum: u32,
-    /// What lies between the checksum and the state.
+    /// The header, between the checksum and the state.
     head: Vec<u8>,
-    /// The file's bytes.
+    /// The file's size.
     bytes: u64,
     broken: AtomicBool,
 }
@@ -24,13 +25,13 @@ impl Seal {
         Self { checksum, head: head.to_vec(), bytes, broken: AtomicBool::new(false) }
     }
 
-    /// Where in the file the state begins, and its bytes.
+    /// Returns the offset and length of the state in the file.
     pub(crate) fn state(&self) -> (u64, u64) {
         let from = (size_of::<u32>() + self.head.len()) as u64;
         (from, self.bytes - from)
     }
 
-    /// The state was not read as it was written.
+    /// Records that the state did not read back intact.
     pub(crate) fn set_broken(&self) {
         self.broken.store(true, Ordering::Release);
     }
@@ -39,7 +40,7 @@ impl Seal {
         self.broken.load(Ordering::Acquire)
     }
 
-    /// Whether this is that file, by its length and all that comes before the state. Blocks for the disk.
+    /// Returns whether `file` has this seal's length, stored checksum and header. Blocks on the disk.
     pub(crate) fn fits(&self, file: &dyn DiskFile) -> bool {
         let written = [&self.checksum.to_le_bytes()[..], &self.head[..]].concat();
         let mut found = vec![0; written.len()];
@@ -53,7 +54,7 @@ impl Seal {
         checksum
     }
 
-    /// Whether what was added is the state that was written.
+    /// Returns whether `checksum` matches that of the written state.
     pub(crate) fn matches(&self, checksum: &Checksum) -> bool {
         checksum.sum() == self.checksum
     }

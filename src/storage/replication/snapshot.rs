@@ -44,18 +44,18 @@ pub enum SnapshotError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What was written.
+        /// The stored checksum.
         expected: u32,
-        /// What is there.
+        /// The computed checksum.
         found: u32,
     },
-    /// It is not there, and the log that follows it is.
+    /// The snapshot is missing, but the log that follows it exists.
     #[error("snapshot {path} is missing: the log of its group begins behind it")]
     Missing {
         /// The file.
         path: PathBuf,
     },
-    /// It is whole, and the log was purged beyond it: the entries between the two are gone.
+    /// The snapshot is intact, but the log was purged beyond it, so the entries in between are lost.
     #[error("snapshot {path} is too old: the log of its group is purged beyond it, up to entry {purged}")]
     Stale {
         /// The file.
@@ -63,7 +63,7 @@ pub enum SnapshotError {
         /// The last entry that the log has purged.
         purged: u64,
     },
-    /// Its checksum is right, but it is of no known form.
+    /// The checksum is correct, but the format is unknown.
     #[error("snapshot {path} cannot be understood; was it written by a newer version?")]
     Malformed {
         /// The file.
@@ -75,7 +75,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// What the disk no longer has as it was written, where that is why.
+    /// Returns the damage, if the error means that data on disk is lost or corrupt.
     #[must_use]
     pub fn damage(&self) -> Option<Damage> {
         match self {
@@ -87,13 +87,13 @@ impl SnapshotError {
     }
 }
 
-/// How often a snapshot is tried again where the disk is full.
+/// The interval between snapshot retries on a full disk.
 pub(crate) const FULL_RETRY: Duration = Duration::from_secs(1);
 const SUFFIX: &str = ".snapshot";
 const INCOMING: &str = "incoming";
-/// The checksum of all behind it comes first.
+/// The file starts with a checksum of all that follows.
 const CHECKSUM_BYTES: u64 = 4;
-/// More than what comes before the state takes.
+/// An upper bound on the size of the header before the state.
 const MAX_HEAD_BYTES: usize = 256 << 10;
 
 /// The name of a group's file.
@@ -101,18 +101,19 @@ pub(crate) fn name_of(group: GroupId) -> String {
     format!("{group}{SUFFIX}")
 }
 
-/// Whose file has this name.
+/// Returns the group whose snapshot file is called `name`.
 pub(crate) fn group_of(name: &str) -> Option<GroupId> {
     let group = name.strip_suffix(SUFFIX)?.parse().ok()?;
     (name_of(group) == name).then_some(group)
 }
 
-/// A file of such a name is a state that comes in, or a snapshot that is being written: it means nothing to the next process.
+/// Returns whether `name` belongs to an incoming state or a partly written snapshot. Such a file is useless after a
+/// restart.
 pub(crate) fn is_unfinished(name: &str) -> bool {
     Path::new(name).extension().is_some_and(|extension| extension == INCOMING || extension == "tmp")
 }
 
-/// Where a group's snapshot is.
+/// A group's snapshot file.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
     disk: Arc<dyn Disk>,
@@ -121,14 +122,14 @@ pub(crate) struct SnapshotFile {
     size: Arc<AtomicU64>,
     /// Held while the file is written.
     written: Arc<Mutex<Written>>,
-    /// What was read when the store was opened, for the first who asks, and the file's bytes.
+    /// The snapshot and file size that were read when the store was opened, cached for the first reader.
     found: Arc<Mutex<Option<(Snapshot, u64)>>>,
-    /// What was last written or read.
+    /// The snapshot that was last written or read.
     known: Arc<Mutex<Option<Known>>>,
     failure: Failure,
 }
 
-/// A snapshot without its file: one that is kept open keeps its space when another takes its place.
+/// A snapshot without its file handle. An open file would keep its disk space after it is replaced.
 #[derive(Clone)]
 struct Known {
     meta: SnapshotMeta,
@@ -138,15 +139,15 @@ struct Known {
 /// What this process has written.
 #[derive(Default)]
 struct Written {
-    /// The last entry that is in it.
+    /// The last entry that the written snapshot covers.
     last: Option<LogId>,
     /// The replica has stopped: nothing more is written.
     closed: bool,
 }
 
-/// What became of a snapshot that was to be written.
+/// The result of an attempt to write a snapshot.
 enum Attempt {
-    /// This lies there now.
+    /// The snapshot that is now on disk.
     Done(Snapshot),
     /// The disk is full: the state is to be written again.
     Full(Box<dyn State>),
@@ -162,7 +163,7 @@ impl SnapshotFile {
         self.size.load(Ordering::Relaxed)
     }
 
-    /// Waits for what is being written; nothing is written from then on.
+    /// Waits for a write in progress, and prevents further writes.
     pub(crate) async fn close(&self) {
         let written = self.written.clone();
         let closed = blocking(move || {
@@ -174,18 +175,18 @@ impl SnapshotFile {
         }
     }
 
-    /// Removes it, and a state that did not come to its end, where they are there.
+    /// Removes the snapshot and a partly received state, if they exist.
     pub(crate) async fn remove(&self) -> io::Result<()> {
         let file = self.clone();
         blocking(move || file.remove_blocking()).await
     }
 
-    /// The same, where blocking is allowed.
+    /// The blocking version of `remove`.
     pub(crate) fn remove_blocking(&self) -> io::Result<()> {
         remove(&*self.disk, &self.path).and_then(|()| self.remove_incoming())
     }
 
-    /// Checks every byte of it, where that was not just done. Damage is reported, and ends the node.
+    /// Reads the snapshot and verifies every byte, unless that was just done. Damage is reported, and stops the node.
     pub(crate) fn read(&self) -> Result<Option<Snapshot>, SnapshotError> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner).take();
         let read = match found {
@@ -198,12 +199,13 @@ impl SnapshotFile {
         Ok(Some(snapshot))
     }
 
-    /// The same for a replica that stops without it: whatever goes wrong ends the node.
+    /// Like `read`, for a replica that cannot continue without the snapshot: any error stops the node.
     pub(crate) fn read_needed(&self) -> io::Result<Option<Snapshot>> {
         self.read().inspect_err(|error| self.failure.unreadable_snapshot(error)).map_err(io::Error::other)
     }
 
-    /// The same for who checks the state by its seal as it sends it: of a file that is known, only the head is read.
+    /// Like `read_needed`, for a caller that verifies the state against its seal while sending it. Reads only the
+    /// header of a known file.
     pub(crate) fn read_to_send(&self) -> io::Result<Option<Snapshot>> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(Known { meta, seal }) = known
@@ -216,14 +218,14 @@ impl SnapshotFile {
         self.read_needed()
     }
 
-    /// Where another has taken its place meanwhile, the seal does not fit that one.
+    /// Caches the metadata and seal. If the file was replaced meanwhile, the seal will not match the new one.
     fn remember(&self, snapshot: &Snapshot) {
         let known = snapshot.snapshot.seal().map(|seal| Known { meta: snapshot.meta.clone(), seal: seal.clone() });
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }
 
-    /// Writes it once the log that it was made of is on the disk, and gives what lies there then: a later one, where that was
-    /// written meanwhile. Waits where the disk is full; anything else that goes wrong ends the node.
+    /// Writes the snapshot once the entries it was built from are durable. Returns the snapshot then on disk, which is
+    /// a later one if that was written meanwhile. Waits if the disk is full; any other error stops the node.
     pub(crate) async fn write(
         &self,
         log: &GroupLog,
@@ -243,8 +245,9 @@ impl SnapshotFile {
             }
             if wanted.is_none() {
                 tracing::warn!(path = %self.path.display(), "the disk is full: a snapshot waits to be written");
-                // It may be larger than what the journal keeps free. Publishers would take the room that consumers make, until
-                // the log, which is not purged without it, begins in the oldest segment, and none can go any more.
+                // The snapshot may be larger than the journal's reserve, and the log is not purged without it.
+                // Publishers would use up the space that consumers free, until the log starts in the oldest segment and
+                // no more can be deleted.
                 wanted = Some(log.want_room());
             }
             log.make_room().await?;
@@ -252,14 +255,14 @@ impl SnapshotFile {
         }
     }
 
-    /// Blocks for the disk.
+    /// Blocks on the disk.
     fn try_write(&self, meta: SnapshotMeta, state: Box<dyn State>) -> io::Result<Attempt> {
         let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
         if written.closed {
             return Err(io::Error::other("the replica has stopped"));
         }
         if meta.last_log_id < written.last {
-            // One came in while this was made. The log begins behind that.
+            // A later snapshot arrived while this one was built, and the log starts after it.
             let later = self.read_needed()?;
             return later.map(Attempt::Done).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound));
         }
@@ -281,14 +284,14 @@ impl SnapshotFile {
         }
     }
 
-    /// A file for a state that comes in by pieces. It means nothing after a crash.
+    /// Creates the file for an incoming state. It is useless after a crash.
     pub(crate) fn incoming(&self) -> io::Result<Arc<dyn DiskFile>> {
-        // Not the same file, emptied: what came before may be read from it until it is installed.
+        // Do not truncate the old file: the previous state may be read from it until that is installed.
         self.remove_incoming()?;
         self.disk.create(&self.path.with_extension(INCOMING))
     }
 
-    /// Removes that file.
+    /// Removes the file of the incoming state.
     pub(crate) fn remove_incoming(&self) -> io::Result<()> {
         match self.disk.remove(&self.path.with_extension(INCOMING)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -297,7 +300,7 @@ impl SnapshotFile {
     }
 }
 
-/// Writes a snapshot in the place of the one before; gives where its state lies, and the file's bytes.
+/// Writes a snapshot, replacing the previous one. Returns its stored state and the file's size.
 fn write(disk: &dyn Disk, path: &Path, meta: &SnapshotMeta, state: &dyn State) -> io::Result<(Saved, u64)> {
     let replacement = atomic_file::Replacement::begin(disk, path)?;
     let file = replacement.file().clone();
@@ -320,7 +323,7 @@ fn write(disk: &dyn Disk, path: &Path, meta: &SnapshotMeta, state: &dyn State) -
     Ok((Saved::sealed(file, Arc::new(Seal::new(checksum.sum(), &head, end))), end))
 }
 
-/// The snapshot in a file, every byte of it checked, and the file's bytes; none where there is no such file.
+/// Reads a snapshot and verifies every byte. Returns it with the file's size, or `None` if the file does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<(Snapshot, u64)>, SnapshotError> {
     let unreadable = |source| SnapshotError::Read { path: path.to_owned(), source };
     let file = match disk.open(path) {
@@ -345,7 +348,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<(Snapshot, u64
         return Err(damaged(expected, found));
     }
     let malformed = |source| SnapshotError::Malformed { path: path.to_owned(), source };
-    // What says of when it is comes first, and is short.
+    // The metadata comes first, and is short.
     let head = body.read(0, MAX_HEAD_BYTES).map_err(unreadable)?;
     let mut from = Reader::new(head.clone());
     let magic = from.u32("magic").map_err(malformed)?;
@@ -358,7 +361,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<(Snapshot, u64
     Ok(Some((Snapshot { meta, snapshot: Saved::sealed(file, seal) }, bytes)))
 }
 
-/// Removes a snapshot, where it is there; returns when that is on disk.
+/// Durably removes a snapshot, if it exists.
 pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,4 @@
-//! A machine's state, by pieces: as it is written, where it lies, as it is read.
+//! Writes, stores and reads a state machine's state in chunks.
 
 use std::{io, sync::Arc};
 
@@ -11,13 +11,13 @@ use crate::seal::{Checksum, Seal};
 /// Bytes of a state that are in memory at a time.
 const PIECE: usize = 256 << 10;
 
-/// A machine's state as it was at a moment, to be written while the machine goes on.
+/// A point-in-time copy of a state machine's state, written while the machine keeps running.
 pub trait State: Send + 'static {
     /// Writes all of it, piece by piece.
     ///
     /// # Errors
     ///
-    /// Those of `pass`, which takes the pieces.
+    /// The errors of `pass`, which receives the pieces.
     fn write(&self, pass: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()>;
 }
 
@@ -27,15 +27,15 @@ impl State for Bytes {
     }
 }
 
-/// A state that lies in a file, from a place in it to its end. The file stays as it is for as long as this is there.
+/// A state stored in a file, from an offset to the end. The file does not change while this value exists.
 #[derive(Debug, Clone)]
 pub(crate) struct Saved {
     file: Arc<dyn DiskFile>,
     from: u64,
     length: u64,
-    /// None of a state that has come in, and is no snapshot yet.
+    /// `None` for a received state that is not a snapshot yet.
     seal: Option<Arc<Seal>>,
-    /// Only of such a state: the checksum of what came in.
+    /// The checksum of the received bytes; only set for a received state.
     received: Option<u32>,
 }
 
@@ -44,7 +44,8 @@ impl Saved {
         Self { file, from, length, seal: None, received: None }
     }
 
-    /// A state that has come in with this checksum. To write it elsewhere is an error where its file does not have just that.
+    /// Wraps a state that was received with `checksum`. Writing it elsewhere fails if its file does not match that
+    /// checksum.
     pub(crate) fn received(file: Arc<dyn DiskFile>, length: u64, checksum: u32) -> Self {
         Self { received: Some(checksum), ..Self::new(file, 0, length) }
     }
@@ -59,7 +60,7 @@ impl Saved {
         self.seal.as_ref()
     }
 
-    /// It was not read as it was written.
+    /// Records that the state did not read back intact.
     pub(crate) fn break_seal(&self) {
         if let Some(seal) = &self.seal {
             seal.set_broken();
@@ -74,7 +75,7 @@ impl Saved {
         self.length
     }
 
-    /// At most so many bytes from a place in the state on; none at its end. Blocks for the disk.
+    /// Reads up to `most` bytes from offset `at` in the state; the result is empty at the end. Blocks on the disk.
     pub(crate) fn read(&self, at: u64, most: usize) -> io::Result<Bytes> {
         let left = usize::try_from(self.length.saturating_sub(at)).unwrap_or(usize::MAX);
         let mut piece = vec![0; left.min(most)];
@@ -106,7 +107,7 @@ impl State for Saved {
 #[derive(Debug)]
 pub struct StateReader {
     piece: Bytes,
-    /// What comes behind the piece, and how far it was read.
+    /// The stored state that follows `piece`, and the read offset in it.
     rest: Option<(Saved, u64)>,
     failed: Option<io::Error>,
 }
@@ -122,12 +123,12 @@ impl StateReader {
         Self { piece: state, rest: None, failed: None }
     }
 
-    /// All that was not read yet, for states that are written from memory as a whole. However much that is: the log before a
-    /// snapshot is purged, so a replica that refused its own would never start again.
+    /// Returns all unread bytes, for states that are written from memory in one piece. There is no size limit: the log
+    /// before a snapshot is purged, so a replica that rejected its own snapshot could never start again.
     ///
     /// # Errors
     ///
-    /// A sentence: it cannot be read.
+    /// A message, if the state cannot be read.
     pub fn whole(&mut self) -> Result<Bytes, String> {
         let left = self.rest.as_ref().map_or(0, |(saved, at)| saved.length() - at);
         let wanted = self.piece.len() + usize::try_from(left).map_err(|error| error.to_string())?;
@@ -135,7 +136,7 @@ impl StateReader {
         Ok(std::mem::take(&mut self.piece))
     }
 
-    /// What the disk said, where reading ended by that.
+    /// Takes the disk error that stopped reading, if any.
     pub(crate) fn failed(&mut self) -> Option<io::Error> {
         self.failed.take()
     }
@@ -187,7 +188,7 @@ impl Fields for StateReader {
     }
 }
 
-/// All that a state is written as, in memory.
+/// Serializes `state` into memory.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! The journal, opened and sorted by group; and its upkeep.
+//! Opens the journal, sorts its records by group, and maintains it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -31,7 +31,7 @@ const SNAPSHOTS: &str = "snapshots";
 /// The node's data could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The journal refused.
+    /// The journal could not be opened.
     #[error("cannot open the journal in {directory}")]
     Journal {
         /// Where it is.
@@ -61,7 +61,7 @@ impl OpenError {
         matches!(self, Self::Journal { source: ferrymq_journal::OpenError::Locked { .. }, .. })
     }
 
-    /// What the disk no longer has as it was written, where that is why.
+    /// Returns the damage, if the error means that data on disk is lost or corrupt.
     #[must_use]
     pub fn damage(&self) -> Option<Damage> {
         match self {
@@ -77,12 +77,12 @@ impl OpenError {
 
 /// A group's log.
 enum Log {
-    /// As it was found on disk, or given back.
+    /// Not in use: recovered from disk, or returned by its group.
     Closed(Box<LogIndex>),
-    /// A group is being opened with it, which locks it while it goes through all that is kept: for minutes, where that is much.
-    /// Threads that serve ask about it meanwhile, and are told what they were while it was closed.
+    /// A group is opening the log, and locks it while it scans all kept entries, which can take minutes. Serving
+    /// threads meanwhile get the values from when it was closed.
     Opening { log: GroupLog, bytes: u64, forgotten: Option<LogId> },
-    /// A group has it.
+    /// In use by a group.
     Open(GroupLog),
 }
 
@@ -96,28 +96,28 @@ impl Log {
 pub struct Store {
     disk: Arc<dyn Disk>,
     snapshots: PathBuf,
-    /// Snapshots as they were read when this was opened, and the bytes of their files, until somebody wants them.
+    /// The snapshots and file sizes that were read on opening, cached until first use.
     read: Mutex<HashMap<GroupId, (Snapshot, u64)>>,
     journal: Journal,
     logs: Mutex<HashMap<GroupId, Log>>,
     pages: Arc<PageFile>,
     failure: Failure,
-    /// Where entries are kept whole until somebody says that they are archived: the first that is not, as it was known at
-    /// the start.
+    /// Set if entries are retained in full until they are archived: each group's first unarchived index, as known at
+    /// startup.
     archived: OnceLock<BTreeMap<GroupId, u64>>,
     /// Indexes of the journal are being written.
     indexing: Arc<AtomicBool>,
     /// Bytes that the journal had when it was opened.
     found: u64,
-    /// Bytes that were written so that old segments can go.
+    /// The bytes rewritten to free old segments.
     written_again: AtomicU64,
-    /// The most bytes of the journal that were counted as needed.
+    /// The peak of the journal's needed bytes.
     most_needed: AtomicU64,
 }
 
 impl Store {
-    /// Opens `<directory>/journal` and `<directory>/snapshots`, which are made where they are missing. Reads the
-    /// journal's indexes, and its last segment: call it where blocking is allowed.
+    /// Opens `<directory>/journal` and `<directory>/snapshots`, creating them if missing. Reads the journal's indexes
+    /// and its last segment, so call it only where blocking is allowed.
     ///
     /// # Errors
     ///
@@ -137,9 +137,10 @@ impl Store {
             Ok(())
         })
         .map_err(|source| OpenError::Journal { directory: path, source })?;
-        // Not before the journal is locked: it may be another process's.
+        // Only after the journal is locked: the files might belong to another process.
         remove_unfinished(&*disk, &snapshots)
-            // A process that was killed may have put a snapshot in its place and not synced that: the log is purged by it.
+            // A killed process may have renamed a snapshot into place without syncing, and purging the log relies on
+            // that snapshot.
             .and_then(|()| disk.sync_directory(&snapshots))
             .and_then(|()| pages.remove_unused())
             .map_err(|source| OpenError::Directory { directory: directory.clone(), source })?;
@@ -172,19 +173,20 @@ impl Store {
         })
     }
 
-    /// What ended the journal, or made an end necessary, once something has. The process is to stop then, and be started
-    /// again.
+    /// Subscribes to the reason why the journal has stopped or must stop. Once it is set, the process must exit and be
+    /// restarted.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.failure.subscribe()
     }
 
-    /// Ends the node for another reason than its disk, which [`Store::failure`] tells.
+    /// Stops the node for a reason other than its disk. [`Store::failure`] reports `reason`.
     pub fn give_up(&self, reason: &str) {
         self.failure.give_up(reason);
     }
 
-    /// When the last of all commands here was taken, in milliseconds since 1970; none where there is none. Blocks.
+    /// Returns the timestamp of the latest command in any log, in milliseconds since 1970, or `None` if there is none.
+    /// Blocks.
     ///
     /// # Errors
     ///
@@ -202,33 +204,33 @@ impl Store {
                 }
             }
         }
-        // Not with the logs locked, as others use these.
+        // Read without holding the lock on `logs`, which others need.
         for log in open {
             last = last.max(log.last_time()?);
         }
         Ok(last)
     }
 
-    /// Damage that is found from now on is given to `note` before [`Store::failure`] tells of it: to be noted where the
-    /// next start finds it, for that one must not serve from what is left. Only the first call counts.
+    /// Registers `note` to receive damage before [`Store::failure`] reports it. It should persist the damage for the
+    /// next start, which must not serve the remaining data. Only the first call takes effect.
     pub fn on_damage(&self, note: impl Fn(&Damage) + Send + Sync + 'static) {
         self.failure.on_damage(Box::new(note));
     }
 
-    /// Where machines may put what is long of their state and that nobody looks at.
+    /// Returns the store to which state machines can page out large, idle parts of their state.
     #[must_use]
     pub fn pages(&self) -> Arc<dyn PageStore> {
         self.pages.clone()
     }
 
-    /// Groups that are opened from now on keep their entries whole, from the first on that is not archived as far as is
-    /// known, until [`Group::hold_from`](crate::Group::hold_from) says which of them are. Only the first call counts.
+    /// Makes groups opened from now on retain their entries in full, from the first one not known to be archived, until
+    /// [`Group::hold_from`](crate::Group::hold_from) reports them archived. Only the first call takes effect.
     pub fn hold_logs(&self, archived: BTreeMap<GroupId, u64>) {
-        // It was said before.
+        // An error means that it was already set.
         let _ = self.archived.set(archived);
     }
 
-    /// There is nothing of any group in it: no log, and no snapshot.
+    /// Returns whether no group has a log or a snapshot here.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let has_snapshots = !self.read.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
@@ -239,7 +241,7 @@ impl Store {
         self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what makes the next opening quick, in the background. To be called every few seconds.
+    /// Writes the journal's indexes in the background, to speed up the next opening. Call this every few seconds.
     pub fn upkeep(&self) {
         self.refresh_closed();
         if self.indexing.swap(true, Ordering::Relaxed) {
@@ -254,37 +256,39 @@ impl Store {
         }));
     }
 
-    /// No other process gets the data before this one has ended, also once this is closed: a snapshot may still be written then.
+    /// Keeps the data locked until this process exits, even after the store is closed, because a snapshot may still be
+    /// written then.
     pub fn keep_locked(&self) {
         self.journal.keep_locked();
     }
 
-    /// Waits for what is being written, and closes the journal.
+    /// Waits for pending writes, and closes the journal.
     pub fn close(&self) {
         self.journal.close();
     }
 
-    /// What the journal waits for from the disk just now.
+    /// Returns the disk operation that the journal is waiting for, if any.
     #[must_use]
     pub fn disk_wait(&self) -> Option<DiskWait> {
         self.journal.disk_wait()
     }
 
-    /// What the journal has done since it was opened, and how much it holds.
+    /// Returns the journal's counters since it was opened, and its current size.
     #[must_use]
     pub fn journal_statistics(&self) -> Statistics {
         self.journal.statistics()
     }
 
-    /// Segments before this one are to be emptied, because much of the journal is of no use any more and what is left of it in
-    /// them holds the rest; 0 where none is. To be asked before each [`Group::upkeep`](crate::Group::upkeep).
+    /// Returns the segment before which all segments should be cleaned, or 0 for none. That is due when much of the
+    /// journal is garbage and their live records pin the rest. Call this before each
+    /// [`Group::upkeep`](crate::Group::upkeep).
     #[must_use]
     pub fn clean_before(&self) -> u64 {
         self.to_clean().clean_before(&self.journal.segments())
     }
 
-    /// The oldest segment, where the disk is short of space and that one is to be emptied; none where there is room, or cleaning
-    /// would make none.
+    /// Returns the oldest segment if space is short and that segment is due for cleaning. Returns `None` if there is
+    /// space, or cleaning would free none.
     #[must_use]
     pub fn cleaned_for_room(&self) -> Option<u64> {
         if !self.is_short_of_space() || self.clean_before() == 0 {
@@ -293,7 +297,8 @@ impl Store {
         self.journal.segments().first().map(|oldest| oldest.segment)
     }
 
-    /// Whether the disk is short of space, and stays so for what is not archived yet: without that, room would be made.
+    /// Returns whether space is short and stays so because of unarchived entries: without them, cleaning would free
+    /// space.
     #[must_use]
     pub fn is_short_for_what_is_held(&self) -> bool {
         self.is_short_of_space()
@@ -314,8 +319,8 @@ impl Store {
         }
     }
 
-    /// Of the segments before `wanted`, those before this one may be emptied now: there must be room for all that is needed of
-    /// them until the first of them goes.
+    /// Limits `wanted` to the segments that may be cleaned now. There must be space for all their needed records until
+    /// the first of them is deleted.
     pub(crate) fn clean_now(&self, wanted: u64) -> u64 {
         if !self.journal.is_short_of_space() {
             return wanted;
@@ -323,8 +328,9 @@ impl Store {
         self.journal.segments().first().map_or(0, |oldest| wanted.min(oldest.segment + 1))
     }
 
-    /// Whether `these` records of the oldest segment may be written again, after others were `passed` over. Not where the rest of that
-    /// segment cannot follow: nothing would be freed, and all that consumers settle would wait behind them for ever.
+    /// Returns whether `these` records of the oldest segment may be rewritten, after those in `passed` were skipped.
+    /// They may not if the rest of that segment would not fit: nothing would be freed, and all settlements would wait
+    /// behind them forever.
     pub(crate) fn may_write_again(&self, these: cleaning::Again, passed: cleaning::Again) -> bool {
         if !self.journal.is_in_last_segment() {
             return true;
@@ -333,12 +339,13 @@ impl Store {
         cleaning::all_fits(live, these, passed, self.journal.left_in_segment())
     }
 
-    /// Whether the journal is in its last segment, and fewer bytes than these are free beside it.
+    /// Returns whether the journal is in its last segment, and less than `bytes` is free outside it.
     pub(crate) fn lacks_beside_last_segment(&self, bytes: u64) -> bool {
         self.journal.is_in_last_segment() && self.journal.room().is_some_and(|room| room < bytes)
     }
 
-    /// Bytes of the journal that groups need, where each keeps its entries whole from that one on.
+    /// Returns the journal bytes that the groups need, if each retains its entries in full from the index that
+    /// `held_from` returns.
     fn needed_bytes(&self, held_from: impl Fn(&GroupLog) -> u64) -> u64 {
         let (mut bytes, mut open) = (0, Vec::new());
         for log in self.logs().values() {
@@ -348,16 +355,17 @@ impl Store {
                 Log::Open(log) => open.push(log.clone()),
             }
         }
-        // Not with the logs locked: their machines are asked.
+        // Query the state machines without holding the lock on `logs`.
         bytes + open.iter().map(|log| log.needed_bytes(held_from(log))).sum::<u64>()
     }
 
-    /// So many bytes are written again so that old segments can go: with the heads of their records, as the journal counts.
+    /// Counts `bytes` as rewritten to free old segments. They include record headers, as the journal's counters do.
     pub(crate) fn writes_again(&self, bytes: u64) {
         self.written_again.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// A group's log, once, until it is given back: another one would be empty, and have forgotten the group's votes.
+    /// Checks out a group's log, exclusively until it is returned: a second instance would be empty and lack the
+    /// group's votes.
     pub(crate) fn log(&self, group: GroupId) -> io::Result<GroupLog> {
         let mut logs = self.logs();
         let index = match logs.remove(&group) {
@@ -378,7 +386,7 @@ impl Store {
         GroupLog::new(group, self.journal.clone(), index, held_from, self.failure.clone())
     }
 
-    /// A group is being opened with the log that it was given: nobody is to wait for that, until [`Store::has_opened`].
+    /// Marks a group's log as opening until [`Store::has_opened`], so that nobody waits for its lock.
     pub(crate) fn begins_to_open(&self, group: GroupId, log: &GroupLog) {
         let opening = {
             let index = log.index();
@@ -387,26 +395,26 @@ impl Store {
         self.logs().insert(group, opening);
     }
 
-    /// The group's machine has its state, and the log keeps only what that needs.
+    /// Marks a group's log as open: its state machine is restored, and the log keeps only the entries that it needs.
     pub(crate) fn has_opened(&self, group: GroupId, log: &GroupLog) {
         self.logs().insert(group, Log::Open(log.clone()));
     }
 
-    /// Gives back a log that is used no more: the group may be opened again.
+    /// Takes back a log that is no longer used, so that the group can be opened again.
     pub(crate) fn give_back(&self, group: GroupId, log: GroupLog) {
-        // What is open there is the same log: it goes once nothing is locked.
+        // The replaced value is a clone of the same log. Drop it after the lock is released.
         let given_back = self.logs().insert(group, Log::Closed(Box::new(log.into_index())));
         drop(given_back);
     }
 
-    /// There are entries of this group, or it is open.
+    /// Returns whether `group` has entries here or is open.
     #[must_use]
     pub fn holds(&self, group: GroupId) -> bool {
         self.logs().get(&group).is_some_and(|log| !log.is_blank())
     }
 
-    /// Term and index of the last entry that a group's log had when it was forgotten; zeros where it never was. The replica votes
-    /// for nobody who has less.
+    /// Returns the term and index at which a group's log ended when it was forgotten, or zeros if it never was. The
+    /// replica votes for no candidate whose log is behind that.
     #[must_use]
     pub fn once_had(&self, group: GroupId) -> (u64, u64) {
         let forgotten = match self.logs().get(&group) {
@@ -418,13 +426,13 @@ impl Store {
         forgotten.map_or((0, 0), |last| (last.leader_id.term, last.index))
     }
 
-    /// The groups of which there are entries, or that are open.
+    /// Returns the groups that have entries here or are open.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
         self.logs().iter().filter(|(_, log)| !log.is_blank()).map(|(group, _)| *group).collect()
     }
 
-    /// Forgets all that there is of a group that is not open: see [`Group::forget`](crate::Group::forget).
+    /// Forgets all data of a group that is not open: see [`Group::forget`](crate::Group::forget).
     ///
     /// # Errors
     ///
@@ -437,7 +445,7 @@ impl Store {
         removed
     }
 
-    /// Marks of groups that are not open are written again, so that they do not hold old segments.
+    /// Rewrites the marks of closed groups, so that they do not pin old segments.
     fn refresh_closed(&self) {
         let current = self.journal.current_segment();
         for (group, log) in self.logs().iter_mut() {
@@ -455,14 +463,14 @@ impl Store {
         SnapshotFile::new(self.disk.clone(), self.snapshots.join(snapshot::name_of(group)), read, self.failure.clone())
     }
 
-    /// The disk has no space for much more: time to take no more messages, while it can still be written down which are
-    /// done with.
+    /// Returns whether the disk is nearly full. The broker should then stop accepting messages, while it can still
+    /// record settlements.
     #[must_use]
     pub fn is_short_of_space(&self) -> bool {
         self.journal.is_short_of_space()
     }
 
-    /// Bytes that the journal may still take of the disk; none where the disk does not say.
+    /// Returns the disk space still available to the journal in bytes, or `None` if the disk does not report it.
     #[must_use]
     pub fn room(&self) -> Option<u64> {
         self.journal.room()
@@ -473,12 +481,12 @@ impl Store {
     }
 }
 
-/// Removes what an earlier process left in a node's data that means nothing to the next one, and takes space: pages, and states
-/// that did not come to their end. [`Store::open`] does that as well. Nobody may have the data open.
+/// Frees space by removing the temporary files of an earlier process from a node's data: pages and unfinished
+/// snapshots. [`Store::open`] does this too. Nobody may have the data open.
 ///
 /// # Errors
 ///
-/// The disk's own.
+/// The disk's error.
 pub fn remove_left_behind(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
     remove_unfinished(disk, &directory.join(SNAPSHOTS))?;
     match disk.remove(&directory.join(page_file::NAME)) {
@@ -487,7 +495,7 @@ pub fn remove_left_behind(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes states that did not come to their end.
+/// Removes partly received and partly written snapshots.
 fn remove_unfinished(disk: &dyn Disk, snapshots: &Path) -> io::Result<()> {
     let names = match disk.list(snapshots) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -499,7 +507,7 @@ fn remove_unfinished(disk: &dyn Disk, snapshots: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The snapshots of groups that were forgotten, where that was not finished.
+/// Removes the snapshots that are left over from forgotten groups.
 fn remove_forgotten(disk: &dyn Disk, directory: &Path, groups: &HashMap<GroupId, LogIndex>) -> Result<(), OpenError> {
     for group in groups.iter().filter(|(_, log)| log.is_forgotten()).map(|(group, _)| *group) {
         snapshot::remove(disk, &directory.join(snapshot::name_of(group)))
@@ -508,7 +516,8 @@ fn remove_forgotten(disk: &dyn Disk, directory: &Path, groups: &HashMap<GroupId,
     Ok(())
 }
 
-/// All snapshots, every byte of them checked, and the bytes of their files. Each log has the one that it follows.
+/// Reads all snapshots, verifying every byte, and returns them with their file sizes. Checks that each log has the
+/// snapshot that precedes it.
 fn whole_snapshots(
     disk: &dyn Disk,
     directory: &Path,
@@ -528,10 +537,10 @@ fn whole_snapshots(
     Ok(whole)
 }
 
-/// That the snapshot which was `found` at this path, or none, is not missing where a log follows it, and does not end before that
-/// begins: a log is purged only as far as a snapshot goes that is on the disk, and no earlier one takes the place of that.
+/// Checks that a purged log has a snapshot, `found` at `path`, that reaches the start of the log. A log is purged only
+/// up to a durable snapshot, and an earlier one never replaces that.
 pub(crate) fn reaches_log(path: &Path, found: Option<&Snapshot>, log: &LogIndex) -> Result<(), SnapshotError> {
-    // By indexes alone: the term of what was purged may be a guess.
+    // Compare indexes only: the purged term may be a guess.
     let Some(purged) = log.purged().map(|id| id.index) else { return Ok(()) };
     let Some(found) = found else { return Err(SnapshotError::Missing { path: path.to_owned() }) };
     if found.meta.last_log_id.is_none_or(|last| last.index < purged) {

@@ -1,4 +1,4 @@
-//! Tasks, work that blocks, and the time of day: as tokio and the system have them, or as a simulation does.
+//! Tasks, blocking work and wall-clock time, provided by tokio and the system, or by a simulation.
 
 use std::future::Future;
 
@@ -16,19 +16,19 @@ where
     tokio::spawn(future)
 }
 
-/// A task for a set of tasks: what a simulated process does is bound to that process.
+/// Prepares `future` for a task set. In a simulation, binds it to the current process.
 #[cfg(not(feature = "simulation"))]
 pub fn bound<F: Future>(future: F) -> F {
     future
 }
 
-/// A task for a set of tasks: what a simulated process does is bound to that process.
+/// Prepares `future` for a task set. In a simulation, binds it to the current process.
 #[cfg(feature = "simulation")]
 pub fn bound<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> {
     crate::simulation::bound(future)
 }
 
-/// Does what waits for a disk, or computes for long, where that holds up no task.
+/// Runs disk I/O or a long computation on a thread where it blocks no task.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! Names for openraft's types, which leave this crate nowhere.
+//! Aliases for openraft's types, which this crate never exposes.
 
 use std::fmt;
 
@@ -13,19 +13,19 @@ pub type NodeId = u64;
 /// A Raft group's number; 0 is the catalogue.
 pub type GroupId = u32;
 
-/// What is replicated: a command, and the time at which its leader took it.
+/// The replicated payload: a command, and the time at which the leader accepted it.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Command {
     /// Milliseconds since 1970, by the leader's clock.
     pub(crate) time: u64,
     /// The command, in the machine's own encoding.
     pub(crate) bytes: Bytes,
-    /// Only what the machine needs of it is left: no other replica can apply it.
+    /// Whether only the parts that the state machine needs are left. No other replica can apply such a command.
     pub(crate) compacted: bool,
 }
 
 impl Command {
-    /// A command as its leader took it.
+    /// Creates an uncompacted command.
     pub(crate) fn whole(time: u64, bytes: Bytes) -> Self {
         Self { time, bytes, compacted: false }
     }
@@ -44,7 +44,7 @@ impl fmt::Display for Command {
 }
 
 openraft::declare_raft_types!(
-    /// What our groups are made of.
+    /// The openraft type configuration of our groups.
     pub(crate) Types:
         D = Command,
         R = Bytes,

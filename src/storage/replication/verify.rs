@@ -1,4 +1,4 @@
-//! Looks at the snapshots of a node, and changes nothing.
+//! Verifies a node's snapshots without modifying them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,21 +15,21 @@ use crate::{
     types::GroupId,
 };
 
-/// What was found of one snapshot.
+/// The result of verifying one snapshot.
 #[derive(Debug)]
 pub struct SnapshotReport {
     /// Its file.
     pub path: PathBuf,
-    /// Bytes of the file; none where it is missing.
+    /// The file's size, or `None` if it is missing.
     pub bytes: Option<u64>,
     /// What is wrong with it.
     pub problem: Option<SnapshotError>,
 }
 
-/// Where the log of each group begins, worked out from a journal's records as a start does it. By default there are no logs.
+/// The start of each group's log, derived from a journal's records as recovery does it. The default has no logs.
 #[derive(Default)]
 pub struct Logs {
-    /// None for a log with a record that is not understood: nobody knows where that begins.
+    /// `None` for a log with an unrecognized record, whose start is therefore unknown.
     groups: BTreeMap<GroupId, Option<LogIndex>>,
 }
 
@@ -43,14 +43,14 @@ impl Logs {
             *known = None;
             return;
         }
-        // Where purged entries lie says nothing of that, and does not fit into memory.
+        // The positions of purged entries are irrelevant here, and would not fit into memory.
         log.sweep(0..=u64::MAX, |_| false, |_| ());
         log.release_forgotten(|_| ());
     }
 }
 
-/// Reads all snapshots in a directory, one at a time, and checks every byte of them; and that each of these logs has the one that
-/// it follows. A directory that is not there has none.
+/// Verifies every byte of each snapshot in `directory`, one at a time, and that each of `logs` has the snapshot that
+/// precedes it. A missing directory counts as empty.
 ///
 /// # Errors
 ///

@@ -19,7 +19,7 @@ pub(super) fn read(arguments: &Arguments<'_>, attributes: &mut QueueAttributes) 
     Ok(())
 }
 
-/// Programs switch the timeout off by a huge number, so there is none that is too large.
+/// Applications disable the timeout with a huge number, so no value is refused as too large.
 fn timeout(value: &Value) -> Result<u64, String> {
     Ok(number::positive(value, u64::MAX)?.min(MAX_TTL))
 }
@@ -30,13 +30,14 @@ pub(crate) struct ConsumerArguments {
     pub(crate) priority: i32,
     /// Replaces the consumer timeout of its queue.
     pub(crate) timeout: Option<Duration>,
-    /// Where it begins in a log.
+    /// The start position in a log.
     pub(crate) position: Option<LogPosition>,
-    /// What it wants of a log.
+    /// The filter for a log.
     pub(crate) filter: Option<Keys>,
 }
 
-/// Reads the arguments of `basic.consume`. A span counts back from the time that the brokers agree on, in milliseconds since 1970.
+/// Reads the arguments of `basic.consume`. A time span counts back from `agreed_time`, the brokers' agreed time in
+/// milliseconds since 1970.
 pub(crate) fn of_consumer(arguments: &Table, agreed_time: Option<u64>) -> Result<ConsumerArguments, Exception> {
     let priority = match arguments.get("x-priority") {
         None => 0,
@@ -45,7 +46,7 @@ pub(crate) fn of_consumer(arguments: &Table, agreed_time: Option<u64>) -> Result
             .and_then(|priority| i32::try_from(priority).ok())
             .ok_or_else(|| invalid("x-priority", "a whole number of 32 bits is needed"))?,
     };
-    // An invalid one is ignored: programs that send it work with the versions of RabbitMQ that do not read it.
+    // Ignore an invalid timeout: applications that send one work with the RabbitMQ versions that do not read it.
     let timeout = arguments.get("x-consumer-timeout").and_then(|value| timeout(value).ok()).map(Duration::from_millis);
     let position = arguments.get("x-stream-offset").map(|value| stream::position(value, agreed_time)).transpose()?;
     Ok(ConsumerArguments { priority, timeout, position, filter: stream::keys(arguments)? })

@@ -8,10 +8,10 @@ use crate::{
     fault::Exception,
 };
 
-/// The most keys in one header. Each is routed, and one frame has room for 26,000.
+/// The maximum number of keys in one header. Each key is routed, and one frame could hold 26,000.
 const MOST_KEYS: usize = 4096;
 
-/// Returns the keys of one of the two headers. Elements that are no text are ignored, as in RabbitMQ.
+/// Returns the keys in `header` (`CC` or `BCC`). Elements that are not text are ignored, as in RabbitMQ.
 pub(crate) fn keys(properties: &Bytes, header: &str) -> Result<Vec<RoutingKey>, Exception> {
     let reason = match codec::header(properties, header)? {
         None => return Ok(Vec::new()),

@@ -1,4 +1,4 @@
-//! Delays: FerryMQ's own of a whole queue, and that of a message at a delayed exchange.
+//! Delays: per queue (a FerryMQ extension), and per message at a delayed exchange.
 
 use bytes::Bytes;
 use ferrymq_core::{MAX_DELAY, QueueAttributes};
@@ -14,7 +14,7 @@ pub(super) fn read(arguments: &Arguments<'_>, attributes: &mut QueueAttributes) 
     Ok(())
 }
 
-/// Returns the milliseconds of the header `x-delay`. An invalid one is no error and no delay, as in RabbitMQ's plugin.
+/// Returns the header `x-delay` in milliseconds. An invalid value is ignored, as in RabbitMQ's plugin.
 pub(crate) fn of_message(properties: &Bytes) -> Option<u64> {
     let delay = match codec::header(properties, DELAY_HEADER).ok()?? {
         Value::F32(delay) => delay as u64,

@@ -22,7 +22,7 @@ pub(crate) fn of_exchange(kind: &str, arguments: &Arguments<'_>) -> Result<Excha
     Ok(ExchangeArguments { kind, alternate: arguments.exchange("alternate-exchange")?, delayed })
 }
 
-/// The types of RabbitMQ's other plugins are refused in other words than a misspelt one.
+/// The types of RabbitMQ's other plugins get a different error than a misspelt type.
 fn plain_kind(name: &str) -> Result<ExchangeKind, Exception> {
     name.parse().map_err(|unknown: UnknownExchangeKind| {
         if !name.starts_with("x-") {

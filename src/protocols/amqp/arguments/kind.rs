@@ -31,11 +31,11 @@ pub(super) enum Declared {
     Stream,
 }
 
-/// Returns the type, and refuses arguments that it does not have.
+/// Returns the queue type, and refuses arguments that the type does not support.
 pub(super) fn read(arguments: &Arguments<'_>) -> Result<Declared, Exception> {
     let declared = arguments.get("x-queue-type", |value| match text(value)? {
         "stream" => Ok(Declared::Stream),
-        // Definitions that some versions of RabbitMQ have exported say so, and it takes that for no type.
+        // Some RabbitMQ versions export this in their definitions, and RabbitMQ treats it as no type.
         "undefined" => Ok(Declared::Queue(None)),
         word => match QueueType::from_word(word) {
             None => Err(format!("\"unsupported queue type '{word}'\"")),

@@ -1,6 +1,6 @@
 //! Arguments of declarations, and the properties and headers that the broker acts upon. Unknown arguments are ignored.
 //!
-//! Errors have RabbitMQ's codes and sentences, Erlang terms included, because clients and their tests compare them.
+//! Errors use RabbitMQ's codes and texts, including Erlang terms, because clients and their tests compare them.
 //!
 //! | file | what it reads |
 //! |---|---|
@@ -105,9 +105,9 @@ fn text(value: &Value) -> Result<&str, String> {
 /// What a queue's arguments ask for.
 #[derive(Debug, PartialEq, Eq, Default)]
 pub(crate) struct QueueArguments {
-    /// Copies on distinct nodes.
+    /// The number of replicas, each on its own node.
     pub(crate) mirrors: Option<u8>,
-    /// It is a log.
+    /// Set if the queue is a log.
     pub(crate) log: Option<LogDeclaration>,
     pub(crate) attributes: QueueAttributes,
 }

@@ -14,9 +14,10 @@ use crate::{
 
 /// The header with a message's key in a log.
 const FILTER_HEADER: &str = "x-stream-filter-value";
-/// Keys that a consumer of a log may name: they are kept as long as it is there, and compared with that of each message.
+/// The maximum number of keys in a log consumer's filter. They are kept for the consumer's lifetime, and compared with
+/// each message's key.
 const MOST_KEYS: usize = 256;
-/// Bytes of all of them.
+/// The maximum total size of those keys, in bytes.
 const MOST_KEY_BYTES: usize = 16 * 1024;
 
 /// Reads the retention of a stream.
@@ -51,17 +52,17 @@ fn span(text: &str) -> Option<Duration> {
 
 /// The keys of the messages that a consumer of a log wants.
 ///
-/// A message's key is its header `x-stream-filter-value`, as RabbitMQ's streams have it, or where it has none its routing
-/// key. RabbitMQ may also send others, which its clients pass over; here exactly those come that were asked for.
+/// A message's key is its header `x-stream-filter-value`, as in RabbitMQ streams, or else its routing key. RabbitMQ may
+/// also deliver messages that do not match, which its clients skip; here the filter is exact.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Keys {
     wanted: Vec<String>,
-    /// Also messages without the header.
+    /// Also match messages without the header.
     unfiltered: bool,
 }
 
 impl Keys {
-    /// The memory that they take, about.
+    /// Returns the approximate memory use of the keys.
     pub(crate) fn bytes(&self) -> u64 {
         self.wanted.iter().map(|key| (key.len() + 2 * size_of::<String>()) as u64).sum()
     }
@@ -123,7 +124,7 @@ pub(super) fn position(value: &Value, agreed_time: Option<u64>) -> Result<LogPos
         (_, Some("first")) => Some(LogPosition::First),
         (_, Some("last")) => Some(LogPosition::Last),
         (_, Some("next")) => Some(LogPosition::Next),
-        // So long ago.
+        // A time span, counted back from now.
         (_, Some(text)) => span(text).map(|span| {
             let own = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let now = agreed_time.map_or_else(own, Duration::from_millis);

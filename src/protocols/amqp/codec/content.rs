@@ -7,12 +7,12 @@ use super::{
     table::{scan_entry, scan_table},
 };
 
-/// What precedes a message's body.
+/// The header that precedes a message's body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentHeader {
     /// Bytes of the body, over all of its frames.
     pub body_size: u64,
-    /// Property flags, then the property list, as they came. Not looked into: see [`scan_properties`].
+    /// The property flags and property list, as received. Not parsed here: see [`scan_properties`].
     pub properties: Bytes,
 }
 
@@ -21,7 +21,7 @@ impl ContentHeader {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] where it is too short, or of a class that has no content.
+    /// [`DecodeError`] if it is too short, or its class has no content.
     pub fn decode(payload: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         let class = reader.u16()?;
@@ -38,9 +38,9 @@ impl ContentHeader {
 /// What a broker must know of a message's properties.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PropertyScan {
-    /// There are none at all.
+    /// The message has no properties.
     pub none: bool,
-    /// The user who published it, as the publisher says.
+    /// The user that the publisher claims to be.
     pub user: Option<Bytes>,
     /// The property `expiration`.
     pub expiration: Option<Bytes>,
@@ -52,13 +52,13 @@ pub struct PropertyScan {
     pub delay: bool,
     /// A header names more keys to be routed by: `CC` or `BCC`.
     pub copies: bool,
-    /// A header names the partition that it is to go to: [`PARTITION_HEADER`].
+    /// A header names the target partition: [`PARTITION_HEADER`].
     pub partition: bool,
-    /// Where headers have a type that is to be written otherwise: see [`respelled`].
+    /// The offsets of header type tags that must be rewritten: see [`respelled`].
     pub to_respell: Vec<usize>,
 }
 
-/// The header that names the partition of a topic that a message is to go to, counted from 0.
+/// The header that names a message's target partition in a topic, counted from 0.
 pub const PARTITION_HEADER: &str = "x-partition";
 /// The header with the milliseconds for which a delayed exchange keeps a message.
 pub(crate) const DELAY_HEADER: &str = "x-delay";
@@ -85,7 +85,7 @@ const CLUSTER_ID: u16 = 1 << 2;
 ///
 /// # Errors
 ///
-/// [`DecodeError`] where they are not.
+/// [`DecodeError`] if they are malformed.
 pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> {
     let mut reader = Reader::new(properties);
     let flags = reader.u16()?;
@@ -136,10 +136,10 @@ pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> 
     Ok(scan)
 }
 
-/// Properties with the type `l` for the `L` that their `scan` has found; not copied where it found none.
+/// Returns the properties with each type tag `L` that `scan` found replaced by `l`. Does not copy if there is none.
 ///
-/// py-amqp writes `L` for what does not fit 32 bits, and RabbitMQ reads it as `l`. The clients for Java, Go, Node and .NET do
-/// not know it, and lose their connection each time that they get the message.
+/// py-amqp writes `L` for integers beyond 32 bits, and RabbitMQ reads it as `l`. The Java, Go, Node and .NET clients do
+/// not know `L`, and lose their connection each time they receive the message.
 #[must_use]
 pub fn respelled(properties: Bytes, scan: &PropertyScan) -> Bytes {
     if scan.to_respell.is_empty() {
@@ -170,11 +170,11 @@ fn before_headers(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
     Ok(flags)
 }
 
-/// The value of a header, where there is one of this name.
+/// Returns the value of the header `name`, if present.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] where the properties are malformed.
+/// [`DecodeError`] if the properties are malformed.
 pub fn header(properties: &Bytes, name: &str) -> Result<Option<Value>, DecodeError> {
     let mut reader = Reader::new(properties);
     if before_headers(&mut reader)? & HEADERS == 0 {
@@ -187,7 +187,7 @@ pub fn header(properties: &Bytes, name: &str) -> Result<Option<Value>, DecodeErr
 ///
 /// # Errors
 ///
-/// [`DecodeError`] where the properties are malformed.
+/// [`DecodeError`] if the properties are malformed.
 pub fn headers(properties: &Bytes) -> Result<Table, DecodeError> {
     let (mut reader, mut headers) = (Reader::new(properties), Table::default());
     if before_headers(&mut reader)? & HEADERS == 0 {
@@ -238,20 +238,20 @@ fn with_text(properties: &Bytes, flag: u16, text: Option<&str>) -> Result<Bytes,
     Ok(out.freeze())
 }
 
-/// Properties with one more header, a 64-bit integer, in the place of any other of that name.
+/// Returns the properties with the header `name` set to a 64-bit integer, replacing any header of that name.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] where the properties are malformed.
+/// [`DecodeError`] if the properties are malformed.
 pub fn with_header(properties: &Bytes, name: &str, value: u64) -> Result<BytesMut, DecodeError> {
     with_headers(properties, &[], &[(name, Value::I64(value.cast_signed()))])
 }
 
-/// Returns the properties without the headers `removed`, and with `added` in the place of any others of their names.
+/// Returns the properties without the headers in `removed`, and with `added` replacing any headers of the same names.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] where the properties are malformed.
+/// [`DecodeError`] if the properties are malformed.
 pub fn with_headers(properties: &Bytes, removed: &[&str], added: &[(&str, Value)]) -> Result<BytesMut, DecodeError> {
     let names = || removed.iter().copied().chain(added.iter().map(|(name, _)| *name));
     let mut out = BytesMut::with_capacity(properties.len() + 48 * added.len());

@@ -1,14 +1,14 @@
-//! Why bytes are not AMQP 0-9-1.
+//! Errors in decoding AMQP 0-9-1.
 
-/// Why bytes could not be read as what they should be.
+/// Why decoding failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// A length reaches behind the end of the frame.
+    /// A length extends past the end of the frame.
     #[error("{wanted} bytes are announced where {left} are left")]
     Truncated {
-        /// How many the field needs.
+        /// The number of bytes that the field needs.
         wanted: usize,
-        /// How many there are.
+        /// The number of bytes left.
         left: usize,
     },
     /// Something follows the last field.
@@ -20,7 +20,7 @@ pub enum DecodeError {
     /// No such type of table value.
     #[error("a table value has the unknown type {0:#04x}")]
     UnknownType(u8),
-    /// Tables and arrays within each other, too often.
+    /// Tables and arrays are nested too deeply.
     #[error("tables are nested deeper than {}", super::MAX_DEPTH)]
     TooDeep,
     /// No such method.

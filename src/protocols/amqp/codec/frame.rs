@@ -7,7 +7,7 @@ use super::{BASIC_CLASS, FRAME_END, Method};
 /// Bytes of a frame around its payload: type, channel, size, end.
 pub const OVERHEAD_BYTES: u32 = 8;
 
-/// The least that a peer may ask frames to be limited to, and the most that is read before a client is let in.
+/// The smallest frame size limit that a peer may request. It is also the limit during the handshake.
 pub const MINIMUM_FRAME_BYTES: u32 = 4096;
 
 const HEADER_BYTES: usize = 7;
@@ -32,24 +32,24 @@ pub struct Frame {
     pub kind: FrameKind,
     /// Its channel; 0 is the connection's own.
     pub channel: u16,
-    /// What is in it; shares the memory that it was read into.
+    /// The payload. It shares memory with the input buffer.
     pub payload: Bytes,
 }
 
-/// Why the next bytes are no frame. Nothing after them can be made sense of.
+/// Why the next bytes are not a valid frame. Nothing after them can be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// No such type.
     #[error("type {0} is no frame type")]
     UnknownKind(u8),
-    /// Larger than was agreed upon.
+    /// Larger than the negotiated limit.
     #[error("type {kind}, channel {channel}: frame too large: {bytes} bytes where at most {limit} are allowed")]
     TooLarge {
         /// Its type.
         kind: u8,
         /// Its channel.
         channel: u16,
-        /// Its size, with all that is around the payload.
+        /// Its size, including the framing overhead.
         bytes: u64,
         /// The limit.
         limit: u32,
@@ -66,27 +66,27 @@ pub enum FrameError {
     },
 }
 
-/// A frame where it was read.
+/// A frame borrowed from the input buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameSlice<'a> {
     /// What it carries.
     pub kind: FrameKind,
     /// Its channel; 0 is the connection's own.
     pub channel: u16,
-    /// What is in it.
+    /// The payload.
     pub payload: &'a [u8],
 }
 
 impl FrameSlice<'_> {
-    /// Bytes from its first to its last octet: the next frame follows them.
+    /// Returns the frame's total size in bytes, which is the offset of the next frame.
     #[must_use]
     pub fn bytes(&self) -> usize {
         HEADER_BYTES + self.payload.len() + 1
     }
 }
 
-/// Finds the frame that what was read begins with, and leaves it there. `None` where more must be read first. `limit` is
-/// what was agreed upon; as some clients forget that it counts [`OVERHEAD_BYTES`] too, so many more are let pass.
+/// Returns the frame at the start of `input` without consuming it, or `None` if it is incomplete. `limit` is the
+/// negotiated frame size. Some clients forget that it includes [`OVERHEAD_BYTES`], so that much excess is tolerated.
 ///
 /// # Errors
 ///
@@ -113,19 +113,19 @@ pub fn peek_frame(input: &[u8], limit: u32) -> Result<Option<FrameSlice<'_>>, Fr
     }
 }
 
-/// Bytes that the frame is to have which what was read begins with, from its first to its last octet. Nothing is checked.
+/// Returns the announced total size of the frame at the start of `input`, including framing. Validates nothing.
 pub(crate) fn announced_bytes(input: &[u8]) -> Option<usize> {
     let &[_, _, _, s0, s1, s2, s3] = input.first_chunk::<HEADER_BYTES>()?;
     usize::try_from(u32::from_be_bytes([s0, s1, s2, s3])).ok()?.checked_add(HEADER_BYTES + 1)
 }
 
-/// The same, after its kind and its channel.
+/// Returns the kind, channel and announced total size of the frame at the start of `input`.
 pub(crate) fn announced_frame(input: &[u8]) -> Option<(FrameKind, u16, usize)> {
     let &[kind, c0, c1, ..] = input.first_chunk::<HEADER_BYTES>()?;
     Some((FrameKind::from_octet(kind).ok()?, u16::from_be_bytes([c0, c1]), announced_bytes(input)?))
 }
 
-/// Cuts the next frame out of what was read. `None` where more must be read first; for `limit` see [`peek_frame`].
+/// Removes and returns the next frame of `input`, or `None` if it is incomplete. For `limit`, see [`peek_frame`].
 ///
 /// # Errors
 ///
@@ -160,7 +160,7 @@ impl FrameKind {
     }
 }
 
-/// Begins a frame whose size is not known yet, and gives where it begins.
+/// Begins a frame whose size is not known yet, and returns its start offset.
 pub(crate) fn begin_frame(out: &mut BytesMut, kind: FrameKind, channel: u16) -> usize {
     let start = out.len();
     out.put_u8(kind.octet());
@@ -169,7 +169,7 @@ pub(crate) fn begin_frame(out: &mut BytesMut, kind: FrameKind, channel: u16) -> 
     start
 }
 
-/// Ends the frame that began there.
+/// Ends the frame that began at `start`.
 pub(crate) fn end_frame(out: &mut BytesMut, start: usize) {
     let payload = start + HEADER_BYTES;
     let size = u32::try_from(out.len() - payload).unwrap_or(u32::MAX);
@@ -186,7 +186,7 @@ pub fn put_method(out: &mut BytesMut, channel: u16, method: &Method) {
     end_frame(out, start);
 }
 
-/// Appends a header frame; `properties` are the flags and the list, empty where there are none.
+/// Appends a header frame. `properties` holds the flags and the list, or is empty if there are none.
 pub fn put_content_header(out: &mut BytesMut, channel: u16, body_size: u64, properties: &[u8]) {
     let start = begin_frame(out, FrameKind::Header, channel);
     out.put_u16(BASIC_CLASS);
@@ -200,7 +200,7 @@ pub fn put_content_header(out: &mut BytesMut, channel: u16, body_size: u64, prop
     end_frame(out, start);
 }
 
-/// Appends what precedes a piece of a body of this size; the piece and [`FRAME_END`] must follow.
+/// Appends the start of a body frame with `size` bytes of payload. The payload and [`FRAME_END`] must follow.
 pub(crate) fn put_body_start(out: &mut BytesMut, channel: u16, size: u32) {
     out.put_u8(FrameKind::Body.octet());
     out.put_u16(channel);

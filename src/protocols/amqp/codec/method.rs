@@ -1,4 +1,4 @@
-//! Every method of the protocol, in the order of its definition, with RabbitMQ's extensions (confirm, nack, blocked,
+//! Every method of the protocol, in the order of the specification, with RabbitMQ's extensions (confirm, nack, blocked,
 //! update-secret, bindings between exchanges).
 
 #![allow(missing_docs, reason = "fields have the names and the meanings that the protocol's definition gives them")]
@@ -73,7 +73,7 @@ impl Field for Table {
     }
 }
 
-/// A field that has no meaning any more: read over, written as nothing.
+/// An obsolete field: skipped when read, and written as zero or empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reserved<T>(std::marker::PhantomData<T>);
 
@@ -97,7 +97,7 @@ macro_rules! methods {
             }
 
             impl $method {
-                /// What the payload of its frame begins with: its class and its number there.
+                /// The first bytes of its frame's payload: the class ID and method ID.
                 pub const PREFIX: [u8; 4] = {
                     let (class, number) = (u16::to_be_bytes($class), u16::to_be_bytes($number));
                     [class[0], class[1], number[0], number[1]]
@@ -121,7 +121,7 @@ macro_rules! methods {
         }
 
         impl Method {
-            /// Its class and its number there.
+            /// Returns the class ID and method ID.
             #[must_use]
             pub fn numbers(&self) -> (u16, u16) {
                 match self {
@@ -129,7 +129,7 @@ macro_rules! methods {
                 }
             }
 
-            /// Its name in the protocol's definition.
+            /// Returns its name in the specification.
             #[must_use]
             pub fn name(&self) -> &'static str {
                 match self {
@@ -141,7 +141,7 @@ macro_rules! methods {
             ///
             /// # Errors
             ///
-            /// [`DecodeError`] where it is none.
+            /// [`DecodeError`] if the payload is not a valid method.
             pub fn decode(payload: &Bytes) -> Result<Self, DecodeError> {
                 let mut reader = Reader::new(payload);
                 let method = match (reader.u16()?, reader.u16()?) {
@@ -168,7 +168,7 @@ macro_rules! methods {
             }
         }
 
-        /// The name of a method, where there is such a method.
+        /// Returns the name of a method, or `None` if it is unknown.
         #[must_use]
         pub fn method_name(class: u16, method: u16) -> Option<&'static str> {
             match (class, method) {

@@ -5,19 +5,19 @@ use bytestring::ByteString;
 
 use super::DecodeError;
 
-/// Walks over the payload of a frame. Long strings that it gives out share the payload's memory.
+/// A cursor over a frame's payload. The long strings that it returns share the payload's memory.
 #[derive(Debug)]
 pub struct Reader<'a> {
     whole: &'a Bytes,
     at: usize,
     end: usize,
-    /// The octet that bits are taken from, and the next bit of it; 8 where none is begun.
+    /// The octet that bits are read from, and the index of its next bit (8 if a new octet is needed).
     bits: u8,
     next_bit: u8,
 }
 
 impl<'a> Reader<'a> {
-    /// From the start.
+    /// Creates a reader at the start of `whole`.
     #[must_use]
     pub fn new(whole: &'a Bytes) -> Self {
         Self { whole, at: 0, end: whole.len(), bits: 0, next_bit: 8 }
@@ -34,7 +34,7 @@ impl<'a> Reader<'a> {
         self.at
     }
 
-    /// Steps over so many bytes and gives them.
+    /// Consumes and returns `count` bytes.
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         self.next_bit = 8;
         let left = self.left();
@@ -52,14 +52,14 @@ impl<'a> Reader<'a> {
         Ok(array)
     }
 
-    /// So many bytes, not copied.
+    /// Consumes `count` bytes and returns them without copying.
     pub(crate) fn shared(&mut self, count: usize) -> Result<Bytes, DecodeError> {
         let from = self.at;
         self.take(count)?;
         Ok(if count == 0 { Bytes::new() } else { self.whole.slice(from..from + count) })
     }
 
-    /// Ends the walk after so many bytes, and gives the end that was there before.
+    /// Limits the reader to the next `count` bytes, and returns the previous end.
     pub(crate) fn narrow(&mut self, count: usize) -> Result<usize, DecodeError> {
         let left = self.left();
         if count > left {
@@ -100,7 +100,8 @@ impl<'a> Reader<'a> {
         Ok(bit)
     }
 
-    /// A copy: who keeps a name would otherwise keep all that was read with it, which may be thousands of times as much.
+    /// Returns a copy. Otherwise keeping a name would pin the whole input buffer, which may be thousands of times
+    /// larger.
     pub(crate) fn short_string(&mut self) -> Result<ByteString, DecodeError> {
         let length = self.u8()?;
         let text = std::str::from_utf8(self.take(length.into())?).map_err(|_| DecodeError::NotText)?;
@@ -116,7 +117,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     ///
-    /// [`DecodeError::Trailing`] where it was not.
+    /// [`DecodeError::Trailing`] if bytes are left.
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.left() {
             0 => Ok(()),

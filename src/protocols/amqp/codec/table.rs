@@ -5,7 +5,7 @@ use bytestring::ByteString;
 
 use super::{DecodeError, Reader, Writer};
 
-/// How deep tables and arrays may lie within each other.
+/// The maximum nesting depth of tables and arrays.
 pub const MAX_DEPTH: usize = 32;
 
 /// Names and values, in the order in which they came.
@@ -39,9 +39,9 @@ pub enum Value {
     F64(f64),
     /// `D`
     Decimal {
-        /// Digits behind the point.
+        /// The number of decimal places.
         scale: u8,
-        /// All digits.
+        /// The unscaled value.
         value: u32,
     },
     /// `S`
@@ -59,7 +59,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The text, where it is one.
+    /// Returns the text, if the value is a UTF-8 string.
     #[must_use]
     pub fn as_text(&self) -> Option<&str> {
         match self {
@@ -68,7 +68,7 @@ impl Value {
         }
     }
 
-    /// The whole number, where it is one.
+    /// Returns the value as an integer, if it is one.
     #[must_use]
     pub fn as_integer(&self) -> Option<i64> {
         Some(match *self {
@@ -232,7 +232,7 @@ impl Table {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
-    /// With one value more.
+    /// Returns the table with one entry appended.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Self {
         self.0.push((ByteString::from_static(name), value.into()));
@@ -261,7 +261,7 @@ impl Table {
         Ok(None)
     }
 
-    /// The entries of a table whose length is not written before it, up to where the reader ends.
+    /// Reads the entries of a table without a length prefix, up to the reader's end.
     pub(crate) fn read_entries(reader: &mut Reader<'_>, depth: usize) -> Result<Self, DecodeError> {
         let mut entries = Vec::new();
         while reader.left() > 0 {
@@ -295,7 +295,7 @@ fn deeper(depth: usize) -> Result<usize, DecodeError> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(DecodeError::TooDeep) }
 }
 
-/// Walks over a table without keeping any of it, and tells of each name at its top. For `respell` see [`scan_entry`].
+/// Scans a table without keeping it, and calls `each` with every top-level name. For `respell`, see [`scan_entry`].
 pub(crate) fn scan_table(
     reader: &mut Reader<'_>,
     each: &mut dyn FnMut(&[u8]),
@@ -310,8 +310,8 @@ pub(crate) fn scan_table(
     Ok(())
 }
 
-/// Walks over one name and its value, and gives the name. `respell` is told the place of each type `L`, however deep, whose
-/// number is the same as an `l` for every client.
+/// Scans one name and value, and returns the name. Calls `respell` with the offset of each type tag `L`, at any depth,
+/// whose value every client would read unchanged as an `l`.
 pub(crate) fn scan_entry<'a>(reader: &mut Reader<'a>, respell: &mut dyn FnMut(usize)) -> Result<&'a [u8], DecodeError> {
     let length = reader.u8()?;
     let name = reader.take(length.into())?;
@@ -329,7 +329,8 @@ fn scan_value(reader: &mut Reader<'_>, depth: usize, respell: &mut dyn FnMut(usi
         b'D' => 5,
         b'l' | b'd' | b'T' => 8,
         b'L' => {
-            // py-amqp before 5.4 and pika before 1.4 read `l` without a sign: they would get another number, and not know.
+            // py-amqp before 5.4 and pika before 1.4 read `l` as unsigned, so they would silently misread a negative
+            // number.
             if reader.u64()?.cast_signed() >= 0 {
                 respell(place);
             }

@@ -6,12 +6,12 @@ use bytes::{BufMut, BytesMut};
 #[derive(Debug)]
 pub struct Writer<'a> {
     out: &'a mut BytesMut,
-    /// Bits of the octet that ends the buffer; 0 where the next bit begins a new one.
+    /// The number of bits used in the buffer's last octet. 0 if the next bit starts a new octet.
     bits: u8,
 }
 
 impl<'a> Writer<'a> {
-    /// At the end of the buffer.
+    /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut BytesMut) -> Self {
         Self { out, bits: 0 }
     }
@@ -53,7 +53,7 @@ impl<'a> Writer<'a> {
         self.out.put_slice(bytes);
     }
 
-    /// Cut off, at a character, where it is longer than the 255 bytes that there is room for.
+    /// Truncates `text` at a character boundary if it exceeds the limit of 255 bytes.
     pub(crate) fn short_string(&mut self, text: &str) {
         let text = &text[..text.floor_char_boundary(255)];
         self.u8(u8::try_from(text.len()).unwrap_or(u8::MAX));
@@ -65,7 +65,7 @@ impl<'a> Writer<'a> {
         self.raw(bytes);
     }
 
-    /// Writes something behind its own length.
+    /// Prefixes the output of `write` with its length.
     pub(crate) fn with_length(&mut self, write: impl FnOnce(&mut Self)) {
         self.u32(0);
         let from = self.out.len();

@@ -52,7 +52,7 @@ fn settle<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if channel.transaction.is_some() {
         return channel.unsettled.defer(tag, multiple, settlement).map_err(unknown);
     }
-    // Taken out of the connection while both are in use.
+    // Moved out of the connection, because both are borrowed mutably below.
     let mut unsettled = std::mem::take(&mut channel.unsettled);
     let (before, mut known) = (unsettled.len(), Ok(()));
     connection.settle_later(settlement, |ids| known = unsettled.settle(tag, multiple, ids));

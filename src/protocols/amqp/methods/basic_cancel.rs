@@ -9,7 +9,7 @@ use crate::{
     fault::Stop,
 };
 
-/// What the consumer was sent stays unsettled; what is held or under way is given back.
+/// Deliveries already sent stay unsettled. Those held back or in flight are requeued.
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -26,7 +26,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         }
         Ok(())
     };
-    // A consumer that is not there is no error: its queue may have gone a moment ago.
+    // An unknown consumer is not an error: its queue may have just been deleted.
     let Some(consumer) = consumer else { return answer(connection, ()) };
     if let Some(gone) = connection.channel(number)?.remove_consumer(consumer) {
         connection.unread.orphan(consumer, &gone.room);

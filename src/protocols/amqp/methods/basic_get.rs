@@ -34,7 +34,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Ok(());
     };
     let delivery = gotten.delivery;
-    // Its client has closed or gone while this waited, and would throw the message away.
+    // The client closed or disconnected while the get was pending, and would discard the message.
     if no_ack && connection.channel(number)?.is_abandoned {
         connection.settle_later(Settlement::Requeue, |ids| ids.push(delivery.id));
         connection.send(number, BasicGetEmpty::default());

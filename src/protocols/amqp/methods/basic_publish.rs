@@ -1,4 +1,4 @@
-//! `basic.publish`: section 1.8.3.7. A method, a content header, and as many bodies as it takes.
+//! `basic.publish`: section 1.8.3.7. A method, a content header, and as many body frames as needed.
 
 use bytes::Bytes;
 use ferrymq_core::{Confirmation, ExchangeName, Message, Published, Refusal, Session, Tag};
@@ -16,7 +16,8 @@ use crate::{
     wire::kept,
 };
 
-/// Properties up to so many bytes are not counted, of a few messages at a time: most messages have no more.
+/// Properties up to this size in bytes are not charged to the budget, for a few messages at a time. Most messages stay
+/// within it.
 const FREE_PROPERTIES: u64 = 4096;
 
 /// The method; its content follows.
@@ -63,8 +64,8 @@ pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     Err(Exception::new(Code::UnexpectedFrame, sentence).into())
 }
 
-/// Keeps the properties of a message whose body is not whole when more is read, or another one begins. What they were read
-/// into is let go of, which is far larger.
+/// Copies the properties of an incomplete message when more input is read or another message begins. This releases the
+/// input buffer that they point into, which is far larger.
 pub(crate) async fn keep_properties<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -82,21 +83,23 @@ pub(crate) async fn keep_properties<S: Session, T: AsyncRead + AsyncWrite + Unpi
         if !exception.ends_channel_only() {
             return Err(exception.into());
         }
-        // Closed here, as no frame of that channel is being handled. In a box: each connection would have room for it.
+        // Close the channel here, because none of its frames is being handled. Boxed, or every connection would have
+        // space for this future.
         return Box::pin(channel_class::close_with(connection, number, exception)).await;
     }
     content.kept += bytes;
     gather(connection, bytes).await
 }
 
-/// Refuses who may not write, before its message takes of the budget. Most messages never do, and are checked only as they are
-/// published.
+/// Checks the write permission before a message reserves from the budget. Most messages never reserve, and are checked
+/// only when they are published.
 fn may_gather(session: &impl Session, publish: &BasicPublish) -> Result<(), Exception> {
     let exchange = ExchangeName::new(publish.exchange.clone())?;
     session.may_publish(&exchange).map_err(Exception::from)
 }
 
-/// Takes memory for more of what is not whole yet. Too much of that cannot be held back: only more of it would end the wait.
+/// Reserves `bytes` more for an incomplete message. Backpressure cannot handle an excess of these, because only more
+/// input would end the wait.
 async fn gather<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     bytes: u64,
@@ -134,7 +137,7 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::new(Code::FrameError, sentence).into());
     }
     if piece.len() == content.body.size() {
-        // The body of most messages: one frame, kept as it was read.
+        // The common case: a single-frame body, used without copying.
         return publish_message(connection, number, publish, content.properties, (piece, content.kept)).await;
     }
     if content.body.came() == 0 {
@@ -153,7 +156,7 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// Publishes a message, for which so many bytes were taken of the budget of memory.
+/// Publishes a message for which `gathered` bytes were reserved from the memory budget.
 async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -161,7 +164,7 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     properties: Bytes,
     (body, gathered): (Bytes, u64),
 ) -> Result<(), Stop> {
-    // Each channel may have one that waits, for as long as a disk is full.
+    // Avoid pinning the input buffer: each channel may have a publish pending for as long as a disk is full.
     let (properties, body) =
         if connection.has_waiting() { (kept(&properties), kept(&body)) } else { (properties, body) };
     let uncounted = ((properties.len() + body.len()) as u64).saturating_sub(gathered);
@@ -209,14 +212,14 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         Ok(Published::Routed) => return Ok(()),
         Ok(Published::Unroutable(message)) => {
             if mandatory {
-                // A return names no publish, and lapin takes it for that of the next confirm. So its own follows at once, and
-                // stands for no other: what is decided already is told before.
+                // A return does not identify its publish, and lapin attributes it to the next confirm. So its own
+                // confirm must follow at once and cover no other publish: flush the decided confirms first.
                 connection.tell_confirms();
                 return_unroutable(connection, number, message);
             }
             Confirmation::Stored
         }
-        // Who waits for confirms is told that this one failed, and may try it again on the same channel.
+        // In confirm mode the client gets a nack, and may retry on the same channel.
         Err(Refusal::Unavailable { .. }) if own.is_some() => Confirmation::Rejected,
         Err(refusal) => return Err(Exception::from(refusal).into()),
     };
@@ -243,7 +246,7 @@ pub(crate) fn return_unroutable<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         routing_key: message.routing_key.as_text().clone(),
     };
     connection.send(number, returned);
-    // The client may not read it.
+    // Avoid pinning the input buffer: the client may never read the return.
     connection.put_content(number, &Message { body: kept(&message.body), ..message }, None);
     connection.settings.counts.was_returned();
 }

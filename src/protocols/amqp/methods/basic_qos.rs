@@ -1,5 +1,5 @@
-//! `basic.qos`: section 1.8.3.1, with RabbitMQ's meaning of `global`: false is for each consumer that is made after it,
-//! true is shared by all consumers of the channel, also those that are there.
+//! `basic.qos`: section 1.8.3.1, with RabbitMQ's meaning of `global`: false limits each consumer created afterwards;
+//! true sets a limit shared by all consumers of the channel, including existing ones.
 
 use std::{num::NonZeroU16, time::Duration};
 
@@ -16,13 +16,14 @@ use crate::{
     keeping::limit_consumers,
 };
 
-/// What a shared prefetch counts for each consumer. Its leader is told of each, and nothing waits for that: a few bytes from
-/// the client are thousands of notices, which would take the thread, and gather faster than a link takes them.
+/// The rate-limit cost of a shared prefetch change, per consumer. Each consumer's leader is notified, without
+/// backpressure. So a few bytes from the client cause thousands of notices, which would hog the thread and pile up
+/// faster than a link can send them.
 const PER_CONSUMER: Duration = Duration::from_micros(100);
-/// What it counts for all connections together, which have the same links.
+/// The cost per consumer against the rate limit of all connections, which share the same links.
 const PER_CONSUMER_OF_ALL: Duration = Duration::from_micros(20);
 
-/// Counts that leaders were told so many limits of consumers, and gives how long the next ones are to wait.
+/// Records that `limits` consumer limits were sent to leaders. Returns how long the next ones must wait.
 pub(crate) fn count_limits<S, T>(connection: &Connection<'_, S, T>, limits: usize) -> Duration {
     let limits = u32::try_from(limits).unwrap_or(u32::MAX);
     let of_all = connection.settings.prefetch_pace.count(PER_CONSUMER_OF_ALL * limits);

@@ -11,9 +11,9 @@ use crate::{
     fault::{Code, Exception, Stop},
 };
 
-/// Channels that any connection may have, whatever others have.
+/// The number of channels that every connection may open, regardless of others.
 const FEW: usize = 16;
-/// Bytes that each takes, about, with the names and the room that it may keep.
+/// The approximate bytes per channel, including the names and spare capacity that it may keep.
 const BYTES: u64 = 2048;
 
 /// `channel.open`
@@ -34,7 +34,7 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     }
     connection.session.open_channel().map_err(|refusal| Exception::new(Code::NotAllowed, refusal.to_string()))?;
     let _counted = Some(OpenChannel::new(&connection.settings.counts));
-    // Where this has waited behind a request, a close that came meanwhile has not found the channel to mark.
+    // If this open was queued behind a request, a close that arrived meanwhile found no channel to mark.
     let is_abandoned =
         connection.ended.is_some() || connection.wire.is_broken() || connection.channels.has_close_behind(number);
     let channel = Channel { is_abandoned, _counted, _memory: memory, ..Channel::default() };
@@ -44,7 +44,7 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// `channel.flow`: a client may not stop its deliveries by it; it has `basic.qos`.
+/// `channel.flow`: a client may not use it to pause deliveries; it can use `basic.qos` instead.
 pub(crate) fn flow<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -57,12 +57,12 @@ pub(crate) fn flow<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// `channel.close`: all that the channel held is given back before it is answered.
+/// `channel.close`: releases everything that the channel held before answering.
 pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Stop> {
-    // Confirms that are decided are told before.
+    // Send the decided confirms first.
     connection.tell_confirms();
     let Some(channel) = connection.channels.put(number, ChannelState::Free) else {
         connection.send(number, ChannelCloseOk {});
@@ -71,7 +71,7 @@ pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     release(connection, number, channel, None).await
 }
 
-/// Closes a channel whose client did wrong. Until it answers, what it sends there is passed over.
+/// Closes a channel with an exception. The client's frames on it are ignored until it answers.
 pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -87,8 +87,8 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     release(connection, number, channel, Some(exception.code)).await
 }
 
-/// Closes all channels, without a word to the client, which has closed their connection. What they hold goes back together and
-/// in its order: another consumer may wait for it.
+/// Closes all channels silently, after the client has closed the connection. Their deliveries are requeued together and
+/// in order, because another consumer may be waiting for them.
 pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
 ) -> Result<(), Stop> {
@@ -97,8 +97,8 @@ pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection.ask(0, decided, |_, ()| Ok(())).await
 }
 
-/// Only the answer to the client, where it asked, waits to hear which queues went with the channel's consumers: one of these may
-/// have no leader. There is a code in `closed_with` where the broker has closed the channel.
+/// Releases a closed channel. Only the answer to a client's close waits to learn which queues were deleted with the
+/// channel's consumers, because one of them may have no leader. `closed_with` is set if the broker closed the channel.
 async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
@@ -118,8 +118,8 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection.ask(number, decided, released).await
 }
 
-/// Cancels the consumers of channels. What these hold goes back after that, so that it does not come to them again.
-/// Returns what waits until it is decided which queues go with them.
+/// Cancels the consumers of `channels` and only then requeues their deliveries, so that they do not get them again. The
+/// returned future completes once it is decided which queues are deleted with them.
 #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
 fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'a, S, T>,
@@ -136,7 +136,7 @@ fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         channel.keeping.give_back(&mut connection.kept);
         for (id, consumer) in std::mem::take(&mut channel.consumers) {
             connection.unread.orphan(id, &consumer.room);
-            // Its room is the memory of what waits here.
+            // The consumer's reservation covers the memory of this pending cancel.
             cancels.push((session.cancel(id), consumer.room));
         }
     }

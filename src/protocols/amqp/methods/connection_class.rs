@@ -15,7 +15,7 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     match method {
         Method::ConnectionClose(_) => {
-            // Confirms that are decided are told before the answer.
+            // Send the decided confirms before the answer.
             connection.tell_confirms();
             Err(Stop::ClosedByClient)
         }

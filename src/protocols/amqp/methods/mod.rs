@@ -1,4 +1,4 @@
-//! One file a method: parse, do, answer.
+//! One file per method: parse, execute, answer.
 
 use ferrymq_core::{ByteString, QueueName, Refusal, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -30,9 +30,10 @@ pub(crate) mod queue_purge;
 pub(crate) mod tx_class;
 
 impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
-    /// As [`Connection::ask`], for a request that takes something away; `what` names it in the log. It is given up where the client
-    /// has gone without the answer that it wanted, before it begins or while it waits: the client may have gone on at another
-    /// broker while this one was paused or cut off, and the request would take what it has made there.
+    /// Like [`Connection::ask`], for a destructive request; `what` names it in the log. If the client wanted an answer
+    /// but disconnects, before the request starts or while it is pending, the request is dropped. The client may have
+    /// moved to another broker while this one was paused or partitioned, and the request would destroy what it has
+    /// created there.
     fn ask_to_remove<R: Send + 'a>(
         &mut self,
         number: u16,
@@ -62,7 +63,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         Ok(())
     }
 
-    /// The queue that is meant: an empty name stands for the one that the channel declared last.
+    /// Resolves a queue name. An empty name means the queue that the channel declared last.
     fn queue(&mut self, number: u16, name: ByteString) -> Result<QueueName, Exception> {
         if !name.is_empty() {
             return Ok(convert::queue_name(name)?);

@@ -46,7 +46,7 @@ fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<BindingDeclaration, Exception> {
     let last = queue.is_empty();
     let queue = connection.queue(number, queue)?;
-    // Where both are left out, the last declared queue's name is the key as well.
+    // If both the queue name and the key are empty, the last declared queue's name is also the key.
     let routing_key = if last && routing_key.is_empty() { queue.as_text().clone() } else { routing_key };
     Ok(BindingDeclaration {
         source: convert::named_exchange(exchange)?,

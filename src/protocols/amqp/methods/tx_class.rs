@@ -12,7 +12,8 @@ use crate::{
     transaction::OpenTransaction,
 };
 
-/// A rollback sorts all unsettled deliveries of its channel. So many of these count as one more method in a row.
+/// A rollback sorts all unsettled deliveries of its channel. This many deliveries count as one method towards the next
+/// yield.
 const DELIVERIES_A_METHOD: usize = 256;
 
 /// `tx.select`
@@ -53,7 +54,7 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let mut settlements = channel.unsettled.begin_commit();
     // Until the answer: a client that gives up meanwhile was kept waiting by the broker.
     channel.unsettled.is_excused = true;
-    // These change nothing in their logs, and only give credit to their readers.
+    // Settlements of log deliveries do not change the log. They only return credit to its consumers.
     for (id, settlement) in settlements.extract_if(.., |(id, _)| id.reader.is_some()) {
         connection.settle_later(settlement, |ids| ids.push(id));
     }
@@ -93,7 +94,7 @@ fn take(channel: &mut Channel) -> Result<OpenTransaction, Exception> {
     open.map(std::mem::take).ok_or_else(|| Exception::precondition("channel is not transactional"))
 }
 
-/// Clients take a closed channel for a rollback, so an unknown outcome closes the connection.
+/// Clients treat a closed channel as a rollback, so an unknown outcome closes the connection.
 fn not_committed(refusal: Refusal) -> Exception {
     match refusal {
         Refusal::Unavailable { reason } => {

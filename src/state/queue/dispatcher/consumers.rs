@@ -5,46 +5,49 @@ use std::cmp::Reverse;
 use super::Dispatcher;
 use crate::{ConsumerKey, InFlight, Unsettled, Window};
 
-/// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
+/// A consumer rests (gets no deliveries) once its consecutive requeues exceed its peak of unsettled messages by this
+/// many.
 const SPARE_RETURNS: u32 = 16;
-/// Consumers that begin one after the other, each behind a return and with nothing settled, before further ones begin at rest.
+/// New consumers start out resting once this many have attached in a row, each after a requeue and with nothing
+/// settled.
 const SPARE_TRIES: u32 = 100;
 
 /// A consumer, and how much more it may get.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Consumer {
-    /// Who it is.
+    /// Identifies the consumer.
     pub key: ConsumerKey,
-    /// The most that it may hold; no limit where there is none.
+    /// The maximum number of unsettled messages; `None` for no limit.
     pub prefetch: Option<u16>,
-    /// What may be under way to it.
+    /// The limit on its deliveries in flight.
     pub window: Window,
     /// A higher one is served first.
     pub priority: i32,
-    /// No other may be there.
+    /// Whether it must be the queue's only consumer.
     pub exclusive: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Attached {
     pub(super) consumer: Consumer,
-    /// Who has a lower one was attached earlier.
+    /// The attach order: a lower value means earlier.
     pub(super) since: u64,
-    /// As many messages as the holdings have for it.
+    /// Its number of unsettled messages, as in `holdings`.
     held: u32,
-    /// The most that it has held since it settled something. Its prefetch does not tell: it may have none, or be paused.
+    /// The peak of `held` since it last settled a message. The prefetch is no substitute: the consumer may have none,
+    /// or be paused.
     most_held: u32,
-    /// Its returns that were counted since then.
+    /// Its counted requeues since it last settled a message.
     returns: u32,
-    /// It is handed nothing until it is woken.
+    /// It gets no deliveries until it is woken.
     is_resting: bool,
     pub(super) under_way: InFlight,
-    /// Who has a lower one was served longer ago, or waits for longer.
+    /// The round-robin order: a consumer with a lower value was served longer ago, or has waited longer.
     pub(super) turn: u64,
 }
 
 impl Attached {
-    /// Its place among those that have room.
+    /// Returns its sort key among the consumers that have room.
     fn place(&self) -> (Reverse<i32>, u64) {
         (Reverse(self.consumer.priority), self.turn)
     }
@@ -57,14 +60,14 @@ impl Attached {
 }
 
 impl Dispatcher {
-    /// Attaches a consumer, or changes one that is attached. So much is under way to it already.
+    /// Attaches a consumer, or updates an attached one. `under_way` holds the deliveries already in flight to it.
     ///
     /// # Errors
     ///
-    /// `false` inside: it wants the queue for itself and is not alone, or another one has it so.
+    /// Returns `false` if the consumer is exclusive and not alone, or if another consumer is exclusive.
     pub fn attach(&mut self, consumer: Consumer, under_way: InFlight) -> bool {
         let key = consumer.key;
-        // Whoever has it so is alone: one other tells of all.
+        // An exclusive consumer is always alone, so checking one other consumer is enough.
         let other = self.consumers.values().find(|other| other.consumer.key != key);
         if other.is_some_and(|other| other.consumer.exclusive || consumer.exclusive) {
             return false;
@@ -85,8 +88,8 @@ impl Dispatcher {
         true
     }
 
-    /// Counts a consumer that begins; gives whether it is to rest first. A worker that crashes is a new consumer each time, and
-    /// only its queue can tell that it gives all back.
+    /// Counts a new consumer, and returns whether it must rest first. A crashing worker is a new consumer each time, so
+    /// only its queue can detect that it requeues everything.
     fn begins_at_rest(&mut self) -> bool {
         if self.tries >= SPARE_TRIES {
             return self.has_come_back;
@@ -95,7 +98,7 @@ impl Dispatcher {
         false
     }
 
-    /// Detaches a consumer; what it holds stays held. Returns whether it was there.
+    /// Detaches a consumer; its messages stay unsettled. Returns whether it was attached.
     pub fn detach(&mut self, key: ConsumerKey) -> bool {
         let Some(attached) = self.consumers.remove(&key) else { return false };
         self.with_room.remove(&attached.place());
@@ -103,20 +106,21 @@ impl Dispatcher {
         true
     }
 
-    /// So many deliveries were passed on: as many more may be put under way.
+    /// Grants credit for `deliveries` messages that were passed on to the client. As many more may be sent.
     pub fn grant(&mut self, key: ConsumerKey, deliveries: u32) {
         self.change(key, |found| {
             found.under_way.passed_on(deliveries);
         });
     }
 
-    /// A consumer may hold so many from now on; no limit where there is none.
+    /// Sets a consumer's prefetch; `None` for no limit.
     pub fn limit(&mut self, key: ConsumerKey, prefetch: Option<u16>) {
         self.change(key, |found| found.consumer.prefetch = prefetch);
     }
 
-    /// Counts a return against who holds the message, before [`Dispatcher::returned`]. A consumer that gives back all it gets
-    /// comes to rest by that, until any message of the queue is settled or it is woken. The message is ready for others as ever.
+    /// Counts a requeue against the message's holder. Call this before [`Dispatcher::returned`]. A consumer that
+    /// requeues all it gets ends up resting, until any message of the queue is settled or it is woken. Other consumers
+    /// can get the message as usual.
     pub fn count_return(&mut self, holding: Unsettled, node: u64) {
         let Some(key) = self.who_returns(holding, node) else { return };
         self.has_come_back = true;
@@ -128,9 +132,10 @@ impl Dispatcher {
         }
     }
 
-    /// Consumers that rest have room again, until their next return is counted. Returns whether any rested.
+    /// Wakes the resting consumers, until their next requeue is counted. Returns whether any was resting.
     ///
-    /// It is all the room of all of them: what they cannot take is handed out first, and may fill any less.
+    /// All of them get their full capacity back: the messages that they cannot process are delivered first, and could
+    /// fill any smaller capacity.
     pub fn wake(&mut self) -> bool {
         self.has_come_back = false;
         let resting = std::mem::take(&mut self.resting);
@@ -140,18 +145,18 @@ impl Dispatcher {
         !resting.is_empty()
     }
 
-    /// Consumers that are attached.
+    /// Returns the number of attached consumers.
     #[must_use]
     pub fn consumers(&self) -> usize {
         self.consumers.len()
     }
 
-    /// Who is attached.
+    /// Returns the keys of the attached consumers.
     pub fn keys(&self) -> impl Iterator<Item = ConsumerKey> {
         self.consumers.keys().copied()
     }
 
-    /// Changes a consumer, where it is attached, and with it whether it has room and when it is its turn.
+    /// Applies `change` to a consumer, if it is attached, and updates its position among the consumers that have room.
     pub(super) fn change(&mut self, key: ConsumerKey, change: impl FnOnce(&mut Attached)) {
         let Some(attached) = self.consumers.get_mut(&key) else { return };
         let before = attached.has_room().then(|| attached.place());

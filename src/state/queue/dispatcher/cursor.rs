@@ -1,25 +1,25 @@
-//! Where the ready messages of a lane may be, so that its oldest and its newest are found without passing all that is held.
+//! Tracks where a lane's ready messages may be, to find the oldest and the newest without scanning all unsettled ones.
 
 use std::{collections::VecDeque, ops::Range};
 
 use super::returned::Returned;
 use crate::numbers::last_in;
 
-/// Beyond so many, the oldest ranges are joined. That only costs a second look at what lies between them.
+/// Above this many ranges, the oldest are merged. That only costs a rescan of the gap between them.
 const RANGES: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Cursor {
-    /// Numbers that were not passed yet, ascending.
+    /// Numbers that were not scanned yet, ascending.
     ranges: VecDeque<Range<u64>>,
-    /// The first number that was never in these.
+    /// The first number that was never in `ranges`.
     end: u64,
     /// Messages that may have been passed, and are ready again.
     pub(super) returned: Returned,
 }
 
 impl Cursor {
-    /// Takes in the numbers before this one.
+    /// Extends the cursor to cover the numbers below `end`.
     pub(super) fn extend(&mut self, end: u64) {
         if end <= self.end {
             return;

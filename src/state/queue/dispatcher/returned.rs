@@ -1,11 +1,11 @@
-//! Messages that are ready again, or hidden: a bit for each, as all of a long queue may be.
+//! A set of requeued or hidden messages. It uses one bit per message, because it may cover all of a long queue.
 
 use std::collections::BTreeMap;
 
 /// A set of numbers.
 #[derive(Debug, Default)]
 pub(super) struct Returned {
-    /// By the number, divided by 64. None is 0.
+    /// Keyed by message number divided by 64. No word is 0.
     words: BTreeMap<u64, u64>,
     len: u64,
 }
@@ -42,7 +42,7 @@ impl Returned {
         self.len
     }
 
-    /// Those up to this one, in order.
+    /// Returns the messages up to `last`, in order.
     pub(super) fn upto(&self, last: u64) -> impl Iterator<Item = u64> {
         let all = self.words.iter().flat_map(|(&index, &word)| {
             (0..64_u64).filter(move |bit| (word >> *bit) & 1 == 1).map(move |bit| index * 64 + bit)

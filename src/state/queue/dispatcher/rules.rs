@@ -1,4 +1,4 @@
-//! What the dispatcher does only for a queue that has rules.
+//! The parts of the dispatcher that apply only to queues with rules.
 
 use std::{collections::BTreeMap, iter::successors, mem};
 
@@ -9,20 +9,21 @@ use super::{
 use crate::{Queue, rules::Rules};
 
 impl Dispatcher {
-    /// Sets the time: [`ShardMachine::now`](crate::ShardMachine::now). It may run back, or a clock that was wrong once would expire
-    /// all new messages. For a queue that
-    /// [has rules](Queue::has_rules), call this before each dispatch or get, and [`Dispatcher::enforce`] behind it.
+    /// Sets the time: [`ShardMachine::now`](crate::ShardMachine::now). It may go backwards; otherwise a clock that was
+    /// wrong once would expire all new messages. For a queue that [has rules](Queue::has_rules), call this before each
+    /// dispatch or get, and [`Dispatcher::enforce`] afterwards.
     pub fn advance(&mut self, now: u64) {
         self.now = now;
     }
 
-    /// Hides and returns what has expired or is beyond the queue's length. The leader must know who holds what, and must have
-    /// dispatched first: what a consumer has room for is not dropped. Where there is much, it goes on once a part was removed.
+    /// Hides and returns the messages that have expired or exceed the length limit. The leader must know all unsettled
+    /// deliveries, and must dispatch first, so that messages that a consumer has room for are not dropped. If there are
+    /// many, it continues once some were removed.
     pub fn enforce(&mut self, queue: &Queue) -> Enforcement {
         self.follow_rules(queue);
         let Some((selection, view)) = self.selection(queue) else { return Enforcement::default() };
         let mut found = selection.enforce(view);
-        // Other messages would go in the place of those in a lost page, on every replica.
+        // Every replica would remove other messages instead of those in the lost page.
         if view.rules.is_broken() {
             return Enforcement::default();
         }
@@ -43,7 +44,7 @@ impl Dispatcher {
         }
     }
 
-    /// Brings the selection up to date. A queue never loses its rules, so the plain cursor is given up for good.
+    /// Brings the selection up to date. A queue never loses its rules, so the plain cursor is abandoned permanently.
     pub(super) fn follow_rules(&mut self, queue: &Queue) {
         let Some(rules) = queue.rules() else { return };
         let selection = self.selection.get_or_insert_with(|| {

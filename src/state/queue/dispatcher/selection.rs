@@ -1,4 +1,5 @@
-//! Which message of a queue with rules goes next, and which must leave it: priorities, order, delay, expiry and length.
+//! Selects the next message to deliver from a queue with rules, and those to remove: priorities, order, delay, expiry
+//! and length.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,23 +15,24 @@ use crate::{
     unsettled::UnsettledMessages,
 };
 
-/// No more messages are hidden while so many wait for their removal: the shard is locked while they are found and removed.
+/// No more messages are hidden while this many await removal, because the shard is locked while they are found and
+/// removed.
 pub(super) const MOST_HIDDEN: u64 = 20_000;
-/// Milliseconds that the commit of a message with a time to live of 0 may take, for it to be offered to the consumers once.
+/// A message with a time to live of 0 is offered to the consumers once, if it commits within this many milliseconds.
 const OFFERED_WITHIN: u64 = 1000;
 
-/// What a leader must write for a queue, by [`CommandWriter::enforce`](crate::CommandWriter::enforce), and when it must look again.
-/// Nobody gets the messages from now on, and they are not named a second time.
+/// The changes that a leader must write for a queue with [`CommandWriter::enforce`](crate::CommandWriter::enforce), and
+/// when it must check again. The listed messages are no longer delivered, and are not reported a second time.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct Enforcement {
     /// Messages whose time to live is over.
     pub expired: Vec<u64>,
-    /// Messages beyond the queue's length.
+    /// Messages over the queue's length limit.
     pub dropped: Vec<u64>,
-    /// Of a queue that refuses publishes: what does not count towards its length, where that has changed.
+    /// For a queue that rejects publishes: the amount that does not count towards its length, if that has changed.
     pub(crate) taken: Option<Amount>,
-    /// When to dispatch and enforce again though nothing happens, in milliseconds since 1970.
+    /// When to dispatch and enforce again even if nothing happens, in milliseconds since 1970.
     pub deadline: Option<u64>,
 }
 
@@ -68,7 +70,7 @@ impl View<'_> {
 #[derive(Debug, Default)]
 pub(super) struct Selection {
     cursors: BTreeMap<Lane, Cursor>,
-    /// Over all messages, also those that wait for the queue's delay.
+    /// The cursor over all messages, including those that wait for the queue's delay.
     all: Cursor,
     /// The first message that waits for the queue's delay, or that is yet to come.
     due: u64,
@@ -76,9 +78,9 @@ pub(super) struct Selection {
     offered: u64,
     /// The last dispatch ended at a message that must be read first, so a consumer still has room.
     pub(super) awaits_body: bool,
-    /// Messages whose removal is on its way. Nobody holds them.
+    /// Messages whose removal is pending. No consumer holds them.
     pub(super) hidden: Returned,
-    /// Those of them that have expired and were not reported yet.
+    /// Hidden messages that have expired and were not reported yet.
     expired: Vec<u64>,
     /// While bytes are limited: the sizes of held and hidden messages, which the queue no longer knows when they have left it.
     sizes: HashMap<u64, u64>,
@@ -134,7 +136,7 @@ impl Selection {
         self.sizes.shrink_to_fit();
     }
 
-    /// Returns the message that goes next, and hides the expired ones before it.
+    /// Returns the next message to deliver, and hides the expired ones before it.
     pub(super) fn next(&mut self, view: View<'_>, for_consumer: bool) -> Option<u64> {
         loop {
             let message = self.head(view)?;
@@ -154,7 +156,7 @@ impl Selection {
         is_new && view.rules.has_zero_ttl(message)
     }
 
-    /// Lanes whose priorities count the same since the maximum was lowered are merged by number.
+    /// Lanes that have the same effective priority, because the maximum was lowered, are merged by message number.
     fn head(&mut self, view: View<'_>) -> Option<u64> {
         let newest = view.rules.is_lifo();
         let mut best: Option<(u8, u64)> = None;
@@ -170,7 +172,7 @@ impl Selection {
         best.map(|(_, message)| message)
     }
 
-    /// Returns none where enough is hidden for now.
+    /// Returns `None` if the limit on hidden messages is reached.
     fn expire(&mut self, rules: &Rules, message: u64) -> Option<()> {
         (self.hidden.len() < MOST_HIDDEN).then(|| {
             self.hide(rules, message);
@@ -183,7 +185,7 @@ impl Selection {
         if !self.awaits_body {
             self.offered = self.due;
         }
-        // Expired messages go first, as they make room; and again behind those that were dropped.
+        // Expire first, as that makes room, and again after dropping messages.
         let mut found = Enforcement { deadline: self.expire_heads(view), ..Enforcement::default() };
         match rules.overflow() {
             Some(Overflow::DropHead) => {

@@ -5,25 +5,25 @@ use std::cmp::Reverse;
 use super::Dispatcher;
 use crate::ConsumerKey;
 
-/// Milliseconds for which the next consumer waits for the messages of one that has left, so that it gets them in order. No longer:
-/// a consumer that was cancelled may keep its messages for any time.
+/// How many milliseconds the next consumer waits for the messages of a consumer that has left, so that it gets them in
+/// order. The wait is bounded because a cancelled consumer may keep its messages indefinitely.
 const TAKEOVER_WITHIN: u64 = 2000;
 
 impl Dispatcher {
-    /// Returns the active consumer, as of the last dispatch; none where the queue does not have a single one.
+    /// Returns the active consumer as of the last dispatch, or `None` if the queue has no single active consumer.
     #[must_use]
     pub fn active(&self) -> Option<ConsumerKey> {
         self.active.filter(|key| self.consumers.contains_key(key))
     }
 
-    /// Keeps a consumer active that was so under an earlier leader, unless another one is by now.
+    /// Restores the consumer that was active under an earlier leader, unless another one is active by now.
     pub fn keep_active(&mut self, key: ConsumerKey) {
         self.active.get_or_insert(key);
     }
 
     /// Returns the one consumer that may get messages now.
     pub(super) fn elect(&mut self) -> Option<ConsumerKey> {
-        // One that holds messages was active under the last leader.
+        // A consumer that holds messages was active under the previous leader.
         if self.active.is_none() {
             self.active = self.consumers.keys().copied().find(|key| self.holdings.count(*key) > 0);
         }

@@ -1,4 +1,4 @@
-//! What a leader does with outbound messages while the shard is not locked: it reads them, and then routes or sends them.
+//! The leader reads outbound messages, and then routes or sends them, without holding the shard's lock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,12 +14,12 @@ use crate::{
     Flow, Incarnation, OpenedEntry, Publish, QueueConfig, QueueId, Receipt, Target, dead_letter, decode_message,
 };
 
-/// A batch ends with so many messages, or with the one that reaches so many bytes.
+/// A batch ends at this many messages, or with the message that reaches this many bytes.
 const BATCH_MESSAGES: usize = 8192;
 const BATCH_BYTES: usize = 2 << 20;
-/// Sizes are estimates until the messages are read. No further entry is wanted beyond so many bytes.
+/// Sizes are estimates until the messages are read. No further entry is requested once this many bytes were read.
 const READ_BYTES: usize = 2 * BATCH_BYTES;
-/// Routes end with the message that reaches so many copies: the shard is locked while they are recorded.
+/// Routing stops with the message that reaches this many copies, because the shard is locked while routes are recorded.
 const ROUTED_COPIES: usize = 32_768;
 
 #[derive(Debug)]
@@ -30,7 +30,7 @@ struct Item {
 }
 
 impl Item {
-    /// Returns the message as it goes out; none where it could not be read.
+    /// Returns the message in its outgoing form, or `None` if it could not be read.
     fn message(&self) -> Option<Message> {
         let mut message = decode_message(self.stored.clone()?).ok()?;
         if let Some(reason) = self.letter.reason.death() {
@@ -50,14 +50,14 @@ pub struct Due {
     pub(crate) is_delayed: bool,
 }
 
-/// The first outbound messages that are [`Due`] in a queue, or that wait in a [`Flow`]. It has one at least.
+/// The first outbound messages that are [`Due`] in a queue, or that wait in a [`Flow`]. Never empty.
 #[derive(Debug)]
 pub struct Batch<K> {
     kind: K,
     items: Vec<Item>,
     /// The positions of the items, by the entries that were not supplied yet.
     unread: BTreeMap<u64, Vec<usize>>,
-    /// The entries of so many of the first items were supplied.
+    /// The number of leading items whose entries were supplied.
     read: usize,
     read_bytes: usize,
 }
@@ -75,7 +75,7 @@ impl<K> Batch<K> {
                 break;
             }
         }
-        // The letters of a lost page would be passed over, and their target would never take them.
+        // The letters of a lost page would be skipped, and their target would never accept them.
         let is_broken = outbound.pages.as_ref().is_some_and(|pages| pages.is_broken());
         (!batch.items.is_empty() && !is_broken).then_some(batch)
     }
@@ -93,7 +93,7 @@ impl<K> Batch<K> {
         self.items.len() >= BATCH_MESSAGES || bytes >= BATCH_BYTES
     }
 
-    /// Ends the batch with the message that reaches about so many bytes.
+    /// Ends the batch with the message that reaches about `most_bytes`.
     pub fn truncate(&mut self, most_bytes: u64) {
         let mut bytes = 0;
         let last = self.items.iter().position(|item| {
@@ -103,8 +103,8 @@ impl<K> Batch<K> {
         self.items.truncate(last.map_or(usize::MAX, |last| last + 1));
     }
 
-    /// Returns the entries of the log that are to be supplied next, in that order; none once it has enough. Who stops earlier gets a
-    /// shorter batch.
+    /// Returns the log entries to supply next, in order, or nothing once the batch has enough. A caller that stops
+    /// earlier gets a shorter batch.
     pub fn wanted(&self) -> impl Iterator<Item = u64> {
         let rest = self.items.get(self.read..).filter(|_| self.read == 0 || self.read_bytes < READ_BYTES);
         let mut named = BTreeSet::new();
@@ -112,7 +112,8 @@ impl<K> Batch<K> {
         entries.filter(move |entry| self.unread.contains_key(entry) && named.insert(*entry))
     }
 
-    /// Copies its messages out of an entry, which need not stay in memory. An entry that is nowhere is supplied as an empty one.
+    /// Copies the batch's messages out of an entry, which need not stay in memory. Supply an empty entry for one that
+    /// cannot be found.
     pub fn supply(&mut self, entry: u64, opened: &OpenedEntry) {
         for position in self.unread.remove(&entry).unwrap_or_default() {
             if let Some(Item { letter, stored, .. }) = self.items.get_mut(position)
@@ -146,8 +147,8 @@ pub struct Router {
 }
 
 impl Router {
-    /// Returns the first message that needs targets, as it goes out, and for a dead letter the queue that it died in. One that cannot
-    /// be read is passed over, and is due again later.
+    /// Returns the next message that needs targets, in its outgoing form, and for a dead letter the queue that it died
+    /// in. An unreadable message is skipped, and is due again later.
     pub fn next_message(&mut self) -> Option<(Message, Option<&QueueConfig>)> {
         while self.copies < ROUTED_COPIES {
             let item = self.items.get(self.routes.letters.len())?;
@@ -172,7 +173,7 @@ impl Router {
         self.routes.letters.push((item.letter.key, Some(targets)));
     }
 
-    /// Returns the routes, where there are any.
+    /// Returns the routes, if there are any.
     #[must_use]
     pub fn finish(self) -> Option<Routes> {
         Some(self.routes).filter(|routes| !routes.letters.is_empty())
@@ -180,7 +181,8 @@ impl Router {
 }
 
 impl Batch<Flow> {
-    /// Returns the messages that were read, for the target's shard. None where the first cannot be read: nothing may overtake it.
+    /// Returns the messages that were read, for the target's shard. Returns `None` if the first is unreadable, as
+    /// nothing may overtake it.
     #[must_use]
     pub fn ship(self, is_for_log: bool) -> Option<Shipment> {
         let (mut sequences, mut publishes, mut bytes) = (Vec::new(), Vec::new(), 0);

@@ -1,4 +1,4 @@
-//! The ordered way from a shard to one queue, and the guard at that queue which takes each message once.
+//! The ordered flow of messages from a shard to one queue, and the guard that deduplicates them at that queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,8 @@ impl ClusterTag {
     }
 }
 
-/// One history of a shard. A shard that may have lost the end of its log must be another one, as it uses sequences again.
+/// One history of a shard. A shard that may have lost the end of its log needs a new incarnation, because it reuses
+/// sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Incarnation {
     /// Its cluster.
@@ -43,13 +44,13 @@ impl Flow {
     }
 }
 
-/// What became of the messages of a flow, up to a sequence.
+/// The outcome of a flow's messages, up to a sequence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
     /// The flow.
     pub flow: Flow,
     pub(crate) upto: u64,
-    /// Those for which the queue had no room.
+    /// The sequences that the queue refused because it was full.
     pub(crate) refused: BTreeSet<u64>,
     /// The queue is gone.
     pub(crate) is_gone: bool,
@@ -63,16 +64,16 @@ impl Receipt {
     }
 }
 
-/// By target queue, with which they go, and source.
+/// Guards by target queue and source. They are deleted with the target queue.
 pub(crate) type Guards = BTreeMap<QueueId, BTreeMap<Incarnation, Guard>>;
 
-/// What a queue has seen of a flow. Every shipment begins at the front of its flow, so no sequence is passed over.
+/// A queue's deduplication state for a flow. Every shipment starts at the front of its flow, so no sequence is skipped.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Guard {
     pub(crate) upto: u64,
     /// Refusals that the source may not have recorded yet.
     pub(crate) refused: BTreeSet<u64>,
-    /// The last refusal that was dropped from these.
+    /// The last sequence that was dropped from `refused`.
     forgotten: u64,
 }
 
@@ -84,7 +85,8 @@ impl Guard {
         self.refused = kept;
     }
 
-    /// Only a source that has gone back in time acts on the answer about what is forgotten. It had better try again than lose it.
+    /// Forgotten sequences count as refused. Only a source that was rolled back acts on that answer, and a retry is
+    /// better than a lost message.
     pub(crate) fn may_have_refused(&self, sequence: u64) -> bool {
         sequence <= self.forgotten || self.refused.contains(&sequence)
     }

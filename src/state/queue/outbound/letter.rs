@@ -1,4 +1,4 @@
-//! A message on its way to other queues, and a paged schedule of such.
+//! A letter, which is a message in transit to other queues, and a paged schedule of letters.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ const KINDS: u64 = 32;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Letter {
-    /// In a schedule, when it is due and its turn then; in a flow, its sequence.
+    /// In a schedule, the due time and a tie-breaker; in a flow, the sequence.
     pub(crate) key: u64,
-    /// The queue that it comes from, and its number there; 0 where that queue has refused it.
+    /// The source queue, and the message's number in it. The number is 0 if that queue refused the message.
     pub(crate) origin: QueueId,
     pub(crate) number: u64,
     pub(crate) place: Location,
@@ -27,9 +27,9 @@ pub(crate) struct Letter {
     pub(crate) reason: Reason,
     /// When it died.
     pub(crate) time: u64,
-    /// About how large it is.
+    /// Its approximate size.
     pub(crate) bytes: u32,
-    /// Other queues got copies of their own, so another attempt goes to this one alone.
+    /// The only target for a retry, if other queues got their own copies.
     pub(crate) only: Option<Target>,
     /// The epoch of its origin in which its target was found; 0 until then.
     pub(crate) epoch: u32,
@@ -52,7 +52,7 @@ impl Letter {
     }
 }
 
-/// Behind a similar letter, about ten bytes.
+/// A letter that follows a similar one packs into about ten bytes.
 impl Row for Letter {
     fn key(&self) -> u64 {
         self.key
@@ -89,7 +89,7 @@ impl Row for Letter {
     }
 }
 
-/// Letters by when they are due, and then in the order in which they came.
+/// Letters ordered by due time, then by arrival.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     pub(crate) rows: Table<Letter>,

@@ -14,11 +14,11 @@ pub struct MatchMode {
 }
 
 impl MatchMode {
-    /// Reads the mode from the arguments of a binding; it is `all` where they name none.
+    /// Reads the mode from the arguments of a binding. The default is `all`.
     ///
     /// # Errors
     ///
-    /// The sentence that RabbitMQ's clients expect for an invalid `x-match`.
+    /// The error text that RabbitMQ's clients expect for an invalid `x-match`.
     pub fn of(arguments: &Headers) -> Result<Self, String> {
         let word = match arguments.get(X_MATCH) {
             None => b"all".as_slice(),
@@ -51,7 +51,7 @@ impl MatchMode {
 pub struct HeaderBinding<Q> {
     /// Where matching messages go.
     pub destination: Q,
-    /// It only tells bindings apart.
+    /// The binding key. It only distinguishes bindings.
     pub key: String,
     /// What is matched.
     pub arguments: Headers,
@@ -86,8 +86,8 @@ impl<Q: Clone + Ord> HeaderBindings<Q> {
         self.0.is_empty()
     }
 
-    /// Adds the destinations of the matching bindings behind `after`. Stops after about `most` comparisons, so that the caller can
-    /// release its lock, and then returns the binding behind which to go on.
+    /// Adds the destinations of the matching bindings that follow `after`. Stops after about `most` comparisons, so
+    /// that the caller can release its lock, and then returns the binding to resume after.
     pub fn route(
         &self,
         headers: &Headers,

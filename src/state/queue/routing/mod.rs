@@ -33,7 +33,7 @@ use self::{
 #[derive(Debug)]
 pub struct Exchange<Q> {
     kind: ExchangeKind,
-    /// All of them, as they were made: queues by key.
+    /// All bindings as they were declared: queues by key.
     bindings: BTreeMap<String, BTreeSet<Q>>,
     exact: Direct<Q>,
     /// Only a topic exchange has any.
@@ -54,7 +54,7 @@ impl<Q: Clone + Ord> Exchange<Q> {
         }
     }
 
-    /// Binds a queue; gives whether that is new.
+    /// Binds a queue. Returns whether the binding is new.
     pub fn bind(&mut self, key: &str, queue: Q) -> bool {
         if !self.bindings.entry(key.to_owned()).or_default().insert(queue.clone()) {
             return false;
@@ -69,7 +69,7 @@ impl<Q: Clone + Ord> Exchange<Q> {
         true
     }
 
-    /// Removes a binding; gives whether it was there.
+    /// Removes a binding. Returns whether it existed.
     pub fn unbind(&mut self, key: &str, queue: Q) -> bool {
         let Some(queues) = self.bindings.get_mut(key) else { return false };
         if !queues.remove(&queue) {
@@ -88,19 +88,19 @@ impl<Q: Clone + Ord> Exchange<Q> {
         true
     }
 
-    /// Puts the queues that a message with this key goes to, each once.
+    /// Adds the queues that match `key` to `queues`, without duplicates.
     pub fn route(&self, key: &str, queues: &mut Vec<Q>) {
         self.route_within(usize::MAX, key, queues);
     }
 
-    /// The same, but it gives up where the key leads to more than about so many places among the patterns. Returns whether all
-    /// queues were found.
+    /// Like `route`, but gives up if the key visits more than about `places` nodes of the pattern tree. Returns whether
+    /// all queues were found.
     pub fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
         self.route_without_patterns(key, queues);
         self.patterns.route_within(places, key, queues)
     }
 
-    /// Begins to find the queues that a message with this key goes to. All that can take long is left to [`Match::finish`].
+    /// Starts matching `key`. Work that may be slow is left to [`Match::finish`].
     #[must_use]
     pub fn begin_match<'a>(&self, key: &'a str) -> Match<'a, Q> {
         let mut queues = Vec::new();
@@ -115,7 +115,7 @@ impl<Q: Clone + Ord> Exchange<Q> {
         }
     }
 
-    /// How many queues are bound by just this key or pattern.
+    /// Returns how many queues are bound with exactly this key or pattern.
     #[must_use]
     pub fn queues_bound_by(&self, key: &str) -> usize {
         self.bindings.get(key).map_or(0, BTreeSet::len)
@@ -128,11 +128,11 @@ impl<Q: Clone + Ord> Exchange<Q> {
     }
 }
 
-/// A key that is being matched with the bindings that its exchange had when that began. The exchange may change meanwhile.
+/// A match in progress, against the bindings that the exchange had when it started. The exchange may change meanwhile.
 #[derive(Debug)]
 pub struct Match<'a, Q> {
     key: &'a str,
-    /// Those that were found so far.
+    /// The queues found so far.
     queues: Vec<Q>,
     patterns: Arc<PatternNode<Q>>,
 }
@@ -147,7 +147,7 @@ impl<Q: Clone + Ord> Match<'_, Q> {
     }
 }
 
-/// Counts one less, and none no more.
+/// Decrements the count of `key`, and removes it at zero.
 fn take_one<K: Ord>(counts: &mut BTreeMap<K, u32>, key: &K) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;

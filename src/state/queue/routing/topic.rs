@@ -1,10 +1,10 @@
 //! Bindings whose key is a pattern.
 //!
-//! Patterns are matched by walking a tree of them, to all places at once that a key leads to. So what a message costs is
-//! bounded by the words of its key times the places that they lead to, whatever patterns somebody binds.
+//! Patterns form a tree, and matching follows all nodes that a key leads to at once. So the cost of a message is
+//! bounded by the words of its key times the nodes that they reach, whatever patterns are bound.
 //!
-//! The tree is copied on write: a [`Match`](super::Match) keeps the one that it began with, and a binding that changes meanwhile copies the
-//! places on the way to its pattern. So neither waits for the other.
+//! The tree is copy-on-write: a [`Match`](super::Match) keeps the version that it started with, and a concurrent
+//! binding change copies the nodes on the path to its pattern. So neither waits for the other.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -16,8 +16,8 @@ use ferrymq_core::MAX_NAME_BYTES;
 
 use super::take_one;
 
-/// The most words of a key or pattern that are told apart; what comes after counts as one word. No key that a client can
-/// send has more: it is a short string, and of its 255 bytes each may be a dot.
+/// The maximum number of words into which a key or pattern is split; the remainder counts as one word. No client can
+/// send a key with more: it is a short string of 255 bytes, each of which may be a dot.
 const MAX_WORDS: usize = MAX_NAME_BYTES + 1;
 
 /// A binding key of a topic exchange that holds `*` (one word) or `#` (any number of words).
@@ -27,7 +27,7 @@ pub(super) struct TopicPattern {
 }
 
 impl TopicPattern {
-    /// The pattern, where the key is one and not just words.
+    /// Parses `key` as a pattern. Returns `None` if it has no wildcard.
     pub(super) fn of(key: &str) -> Option<Self> {
         let mut words: Vec<String> = key.splitn(MAX_WORDS, '.').map(str::to_owned).collect();
         if !words.iter().any(|word| word == "*" || word == "#") {
@@ -39,19 +39,20 @@ impl TopicPattern {
     }
 }
 
-/// Patterns as a tree, a word a level.
+/// A tree of patterns, with one word per level.
 #[derive(Debug, Clone)]
 pub(super) struct PatternNode<Q> {
-    /// What follows each word.
+    /// The child for each literal word.
     pub(super) next: BTreeMap<Box<str>, Arc<PatternNode<Q>>>,
-    /// What follows `*`.
+    /// The child for `*`.
     star: Option<Arc<PatternNode<Q>>>,
-    /// What follows `#`.
+    /// The child for `#`.
     hash: Option<Arc<PatternNode<Q>>>,
-    /// The queues bound by what leads here, each with the number of its patterns: `a.#.#` leads where `a.#` does.
+    /// The queues whose patterns end at this node, each with its number of such patterns: `a.#.#` ends at the same node
+    /// as `a.#`.
     queues: BTreeMap<Q, u32>,
-    /// Behind a `#`, the patterns that go on: how many words they end with, or 0 where another `#` follows. And how many
-    /// patterns do.
+    /// In a node after a `#`: counts the patterns that continue, keyed by their number of remaining words, or by 0 if
+    /// another `#` follows.
     ends: BTreeMap<usize, u32>,
 }
 
@@ -66,7 +67,8 @@ impl<Q: Clone + Ord> PatternNode<Q> {
         self.queues.is_empty() && self.next.is_empty() && self.star.is_none() && self.hash.is_none()
     }
 
-    /// Adds the queues whose patterns take a key, and leaves each once. Returns whether that took no more than about so many places.
+    /// Adds the queues whose patterns match `key`, and removes duplicates. Returns false if that needs more than about
+    /// `places` node visits.
     pub(super) fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
         if self.is_empty() {
             return true;
@@ -129,31 +131,31 @@ impl<Q: Clone + Ord> PatternNode<Q> {
     }
 }
 
-/// How many words a pattern ends with, or 0 where a `#` is among them.
+/// Returns the number of words in `rest`, or 0 if one of them is `#`.
 fn words_at_end(rest: &[String]) -> usize {
     if rest.iter().any(|word| word == "#") { 0 } else { rest.len() }
 }
 
-/// A walk through the tree, word by word, to all places at once that the words so far lead to. A word leads to each place
-/// twice at most.
+/// Walks the tree word by word, tracking all nodes that the words so far lead to. A word leads to each node at most
+/// twice.
 struct Walk<'a, Q> {
     words: Vec<&'a str>,
-    /// Where the last word led, and the number of the last `#` before that, if there is one.
+    /// The nodes that the last word led to, each with the number of the last `#` before it, if any.
     places: Vec<(&'a PatternNode<Q>, Option<usize>)>,
-    /// For each `#` that was reached, by its number: the patterns that have yet to reach their next one.
+    /// For each `#` reached, by its number: how many patterns have not reached their next `#` yet.
     searching: Vec<u32>,
-    /// Places behind a `#` that any word may follow, as another `#` does later: they stay while a pattern searches for that.
-    /// To reach a `#` later than the first time leads nowhere new.
+    /// Nodes after a `#` that may continue at any word, because another `#` follows. They stay active while a pattern
+    /// has not reached that `#`. Reaching a `#` again later finds nothing new.
     staying: Vec<(&'a PatternNode<Q>, usize)>,
-    /// Places behind a `#` that is a pattern's last, by the word with which their ends begin.
+    /// Nodes after a pattern's last `#`, by the index of the word at which the pattern's suffix must start.
     ending: BTreeMap<usize, Vec<(&'a PatternNode<Q>, usize)>>,
-    /// Places behind a `#` that can be reached more than once, because another one comes before.
+    /// Visited nodes after a `#` that can be reached more than once, because another `#` precedes it.
     reached: HashSet<*const PatternNode<Q>, BuildHasherDefault<AddressHasher>>,
 }
 
 impl<'a, Q: Clone + Ord> Walk<'a, Q> {
-    /// Puts the queues that a message with this key goes to; one may be there more than once. Returns whether it got to the
-    /// end of the key without going on from more than `most` places.
+    /// Adds the queues that match `key`, possibly with duplicates. Returns whether it reached the end of the key within
+    /// `most` node visits.
     fn route(patterns: &'a PatternNode<Q>, most: usize, key: &'a str, queues: &mut Vec<Q>) -> bool {
         // The empty key has no words, not one that is empty.
         let words = key.splitn(MAX_WORDS, '.').filter(|_| !key.is_empty()).collect();
@@ -164,7 +166,7 @@ impl<'a, Q: Clone + Ord> Walk<'a, Q> {
         for at in 0..walk.words.len() {
             std::mem::swap(&mut before, &mut walk.places);
             walk.staying.retain(|(_, number)| walk.searching.get(*number) != Some(&0));
-            // Those that this word leads to take the next one.
+            // Nodes that this word adds only start matching at the next word.
             let stayed = walk.staying.len();
             let ending = walk.ending.remove(&at).unwrap_or_default();
             steps += before.len() + ending.len() + stayed;
@@ -187,7 +189,7 @@ impl<'a, Q: Clone + Ord> Walk<'a, Q> {
         true
     }
 
-    /// Goes where the word at this place in the key leads to.
+    /// Follows the children of `place` that match the word at index `at`.
     fn step(&mut self, place: &'a PatternNode<Q>, at: usize, behind_hash: Option<usize>, queues: &mut Vec<Q>) {
         let next = self.words.get(at).and_then(|word| place.next.get(*word)).map(|next| &**next);
         for next in [next, place.star.as_deref()].into_iter().flatten() {
@@ -195,7 +197,7 @@ impl<'a, Q: Clone + Ord> Walk<'a, Q> {
         }
     }
 
-    /// Goes to a place, with so many words taken, and on to what a `#` behind it leads to without taking one.
+    /// Enters `place` with `taken` words consumed, and also its `#` child, without consuming a word.
     fn enter(&mut self, place: &'a PatternNode<Q>, taken: usize, behind_hash: Option<usize>, queues: &mut Vec<Q>) {
         self.places.push((place, behind_hash));
         let Some(hash) = place.hash.as_deref() else { return };
@@ -222,7 +224,7 @@ impl<'a, Q: Clone + Ord> Walk<'a, Q> {
     }
 }
 
-/// Addresses are as good as random once they are multiplied, and there is nobody who could choose them.
+/// Multiplication spreads addresses well enough, and no attacker can choose them.
 #[derive(Default)]
 struct AddressHasher(u64);
 

@@ -44,12 +44,12 @@ impl Row for Word {
     }
 }
 
-/// It is empty until a message has another priority than the default, and again when all that came since have gone.
+/// Empty until a message has a non-default priority, and empty again once all messages from then on are removed.
 #[derive(Debug, Clone)]
 pub(crate) struct Lanes {
     /// Messages before this one are in the default lane without being listed.
     since: u64,
-    /// None is empty.
+    /// No lane is empty.
     lanes: BTreeMap<Lane, Table<Word>>,
     pages: Option<Arc<dyn PageStore>>,
 }

@@ -1,4 +1,4 @@
-//! When messages expire and how large their bodies are: one row for those of an entry that follow each other and agree.
+//! The expiry times and body sizes of messages. Consecutive messages of an entry share a row if their values are equal.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{
     values::{restore_rows, save_rows},
 };
 
-/// The default takes no row.
+/// No row is stored for the default value.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Details {
     /// Milliseconds since 1970; 0 for never.
@@ -60,7 +60,8 @@ impl Row for Span {
 #[derive(Debug, Clone)]
 pub(super) struct Spans {
     pub(super) rows: Table<Span>,
-    /// The entry that added the last row. No other adds to that, so rows do not depend on what a replica has paged.
+    /// The entry that added the last row. No other entry extends that row, so rows do not depend on what a replica has
+    /// paged.
     filling: Option<u64>,
 }
 

@@ -1,35 +1,36 @@
-//! What is asked of a queue that is a log: its messages stay until they are trimmed, oldest first.
+//! Operations on a queue that is a log: its messages stay until they are trimmed, oldest first.
 
 use ferrymq_pages::At;
 
 use super::{Location, Run, Runs, SKIPPED_TO};
 
 impl Runs {
-    /// The first message that there is; where there is none, the next one that there will be.
+    /// Returns the number of the first message, or the next number if there is none.
     pub(crate) fn first(&self) -> u64 {
         self.next(0).unwrap_or(self.last + 1)
     }
 
-    /// The first of the last run; where there is none, the next message that there will be.
+    /// Returns the first message of the last run, or the next number if there is none.
     pub(crate) fn last_run(&self) -> u64 {
         let run = self.runs.last_that(|run| run.live > 0);
         run.and_then(|run| self.next(run.first)).unwrap_or(self.last + 1)
     }
 
-    /// When the last run came, where there is one.
+    /// Returns when the last run arrived, if there is one.
     pub(crate) fn last_time(&self) -> Option<u64> {
         self.runs.last_that(|run| run.live > 0).map(|run| run.time)
     }
 
-    /// The first message of the first run that came at this time or after it. Where the clocks of leaders differed, times
-    /// are out of order by as much, and the answer may be off by that either way.
+    /// Returns the first message of the first run that arrived at or after `time`. Clock skew between leaders puts
+    /// timestamps out of order, so the result may be off by that skew in either direction.
     pub(crate) fn at_time(&self, time: u64) -> u64 {
         let run = self.runs.get(self.runs.find(|run| run.time < time));
         run.and_then(|run| self.next(run.first)).unwrap_or(self.last + 1)
     }
 
-    /// Messages from this number on, and where they lie: at most so many, and of about so many bytes, but one at least.
-    /// None once a page is lost: a reader would take its messages for trimmed, and go on behind them.
+    /// Returns messages from `number` on with their locations, limited to `messages` and roughly to `bytes`, but at
+    /// least one. Returns nothing once a page is lost: a reader would assume that its messages were trimmed, and skip
+    /// them.
     pub(crate) fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Location)> {
         let places = self.places_found_from(number, messages, bytes);
         if self.runs.is_broken() { Vec::new() } else { places }
@@ -53,13 +54,13 @@ impl Runs {
         places
     }
 
-    /// The last message of the runs that are to go where those from before a time go, and the oldest ones over so many
-    /// bytes; the last run never goes for its bytes.
+    /// Returns the last message of the runs that retention should remove: those older than `before`, and the oldest
+    /// ones in excess of `bytes`. The last run is never removed for its size.
     ///
-    /// A run from a time that is yet to come was stamped by a clock that was ahead. That says nothing of its age: it goes with
-    /// those that came after it.
+    /// A run with a future timestamp was stamped by a clock that was ahead. Its age is unknown, so it is removed with
+    /// the runs that follow it.
     ///
-    /// So many runs go at most, but for those of a time that is yet to come; it gives how many, too.
+    /// Also returns the number of runs. That is at most `most`, except for runs with future timestamps.
     pub(crate) fn surplus(
         &self,
         now: u64,
@@ -86,21 +87,21 @@ impl Runs {
                 break;
             }
         }
-        // The bytes of a page that is lost were not taken off: others would go in their place, on every replica.
+        // The bytes of a lost page were not subtracted, so every replica would remove other messages instead.
         upto.filter(|_| !self.runs.is_broken())
     }
 
-    /// How many messages the runs have that end with this one or before it.
+    /// Counts the messages in the runs that end at or before `upto`.
     pub(crate) fn len_upto(&self, upto: u64) -> u64 {
         self.runs.iter().take_while(|run| run.end() - 1 <= upto).map(|run| u64::from(run.live)).sum()
     }
 
-    /// No new message gets a number up to this one.
+    /// Makes new messages get numbers above `upto`.
     pub(crate) fn skip(&mut self, upto: u64) {
         self.last = self.last.max(upto.clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end()));
     }
 
-    /// Removes all messages up to a number, and tells of each entry how many of its messages went.
+    /// Removes all messages up to `upto`, and calls `went` with each entry and the number of messages removed from it.
     pub(crate) fn trim(&mut self, upto: u64, mut went: impl FnMut(u64, u32)) {
         while self.runs.look(At::FIRST, |run| run.end() - 1 <= upto) == Some(true) {
             let Some(Run { place, live, bytes, .. }) = self.runs.pop_front() else { break };
@@ -111,7 +112,7 @@ impl Runs {
             self.bytes -= bytes;
             went(place.entry, live);
         }
-        // To look from the front for each would go through all that have gone of its run, each time.
+        // Searching from the front for each message would rescan the run's removed messages every time.
         let mut from = 0;
         while let Some(number) = self.next(from).filter(|number| *number <= upto) {
             let Some(entry) = self.remove(number) else { break };

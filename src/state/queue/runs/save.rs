@@ -1,4 +1,4 @@
-//! The messages of a queue, written and read.
+//! Saves and restores the runs of a queue.
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use ferrymq_wire::{Fields, Malformed, Write};
 use super::{Location, Run, Runs};
 use crate::saved::{self, Pieces};
 
-/// Runs that are packed behind each other, and bytes of them that are enough.
+/// A frame ends once it has this many runs, or this many bytes.
 const FRAME_RUNS: u32 = 256;
 const FRAME_BYTES: usize = 64 << 10;
-/// The most bytes of such a frame: one run more than is enough.
+/// The maximum size of a frame, whose last run may exceed `FRAME_BYTES`.
 const MAX_FRAME_BYTES: u32 = 16 << 20;
 
-/// The highest number of a message, and the most bytes of a queue, that a saved state may have. There are none such; what is
-/// counted on from there has room.
+/// The highest message number, and the most bytes in a queue, that a snapshot may claim. No real queue reaches them,
+/// and they leave room to count on without overflow.
 const MAX_NUMBER: u64 = 1 << 62;
 const MAX_BYTES: u64 = 1 << 48;
-/// More messages than fit into an entry. Where one of a run goes, there is a bit for each.
+/// More messages than fit into an entry. Removing one message of a run allocates a bit for each of them.
 const MAX_COUNT: u32 = 1 << 24;
 
-/// Runs that are packed behind each other.
+/// Consecutive runs that are packed together.
 #[derive(Default)]
 struct Frame {
     bytes: Vec<u8>,
@@ -89,7 +89,7 @@ impl Runs {
         }
     }
 
-    /// Adds a run behind those that there are.
+    /// Appends a run.
     fn add(&mut self, run: Run) -> Result<(), Malformed> {
         if run.live == 0 {
             return Err(unknown("live", 0));

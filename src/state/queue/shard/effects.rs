@@ -1,4 +1,4 @@
-//! What applying an entry tells the leader.
+//! The effects of applying an entry, which the leader acts on.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use ferrymq_core::DeathReason;
 
 use crate::{QueueId, Unsettled};
 
-/// What happened, for the leader to act upon. Messages are a first number and how many follow it.
+/// An event for the leader to act on. A range of messages is given as its first number and a count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Messages are in their queue.
+    /// Messages were added to their queue.
     Enqueued {
         /// The queue.
         queue: QueueId,
@@ -27,23 +27,23 @@ pub enum Effect {
         /// How many.
         count: u32,
     },
-    /// A message is back in its place.
+    /// A message was requeued at its original position.
     Returned {
         /// The queue.
         queue: QueueId,
-        /// What came back, as it was held.
+        /// The delivery that was requeued.
         holding: Unsettled,
         /// The node whose consumer held it.
         node: u64,
     },
-    /// All messages up to a number have left their queue, but for those that somebody holds.
+    /// All messages up to `upto` were removed from their queue, except unsettled ones.
     Purged {
         /// The queue.
         queue: QueueId,
         /// The last of them.
         upto: u64,
     },
-    /// A queue has other rules.
+    /// A queue's rules have changed.
     Configured {
         /// The queue.
         queue: QueueId,
@@ -60,7 +60,7 @@ pub enum Effect {
         /// The queue.
         queue: QueueId,
     },
-    /// A queue was to be deleted or renewed by the leader of a term, and stays.
+    /// The leader of `term` proposed to delete or renew a queue, and the queue was kept.
     Kept {
         /// The queue.
         queue: QueueId,
@@ -69,12 +69,12 @@ pub enum Effect {
     },
 }
 
-/// What applying an entry brought about.
+/// The effects of applying an entry.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// What happened, in order.
     pub happened: Vec<Effect>,
-    /// Entries in which nothing lies any more.
+    /// Entries that no longer hold live messages.
     pub freed: Vec<u64>,
     /// Outbound messages were scheduled, routed or completed: there may be something to route or to send.
     pub has_outbound: bool,

@@ -12,12 +12,12 @@ use crate::{
     Batch, Due, Flow, Publish, QueueConfig, QueueId, Receipt, Routes, operation::Reason, outbound::letter::Letter,
 };
 
-/// Milliseconds after which a letter that nobody took is tried again.
+/// Milliseconds after which a letter that no queue accepted is retried.
 const RETRY_AFTER: u64 = 30_000;
 
 impl ShardMachine {
-    /// Returns the queues, deleted ones too, that have dead letters or delayed messages to be routed, each with the time at which its
-    /// first is due. That is 0 for a dead letter that is due by the stamps of the log.
+    /// Returns the queues, including deleted ones, that have dead letters or delayed messages to route, each with its
+    /// earliest due time. That is 0 for a dead letter that is already due by the log's timestamps.
     pub fn scheduled(&self) -> impl Iterator<Item = (QueueId, u64)> {
         self.outbound.origins.iter().filter_map(|(queue, origin)| {
             let (due, is_delayed) = origin.next_due()?;
@@ -25,8 +25,8 @@ impl ShardMachine {
         })
     }
 
-    /// Returns the first messages of a queue that are due to be routed. Delayed messages go by `now` alone: one stamp from a clock
-    /// that is ahead must not release them.
+    /// Returns the first messages of a queue that are due to be routed. Delayed messages depend on `now` alone: one
+    /// timestamp from a clock that is ahead must not release them.
     #[must_use]
     pub fn due(&self, queue: QueueId, now: u64) -> Option<Batch<Due>> {
         let origin = self.outbound.origins.get(&queue)?;
@@ -140,7 +140,8 @@ impl ShardMachine {
             if sequence > guard.upto {
                 guard.upto = sequence;
                 for target in publish.targets {
-                    // One that the queue has dead-lettered in its turn is on its way, and must not be sent again.
+                    // A message that the target queue has dead-lettered itself is already outbound, and must not be
+                    // sent again.
                     if self.store(target, &publish.message, Admission::IfRoom, applying) == Stored::Refused {
                         guard.refused.insert(sequence);
                     }

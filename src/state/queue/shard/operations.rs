@@ -1,4 +1,4 @@
-//! Passes each operation on to where it is applied, and gathers the results of a request.
+//! Dispatches each operation to its handler, and collects the results of a request.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -29,7 +29,7 @@ impl<'a> Applying<'a> {
         Self { at, effects, command: 0, is_replayed: false, refused: Vec::new(), results: Vec::new() }
     }
 
-    /// Returns the results of the request with these commands. Only one with a refusal pays for counting its publishes.
+    /// Returns the results of the request that has `commands`. Its publishes are only counted if one was refused.
     pub(super) fn into_results(mut self, commands: &Bytes) -> Vec<CommandResult> {
         if self.refused.is_empty() {
             return self.results;
@@ -60,7 +60,7 @@ impl ShardMachine {
         publishes.iter().for_each(|publish| self.pass_over(publish, applying));
     }
 
-    /// Applies an operation, which takes out the publishes that it has dealt with.
+    /// Applies an operation, which removes the messages that it handles from `publishes`.
     fn result_of(
         &mut self,
         operation: Operation,

@@ -1,4 +1,4 @@
-//! How single messages leave their queue or come back to it.
+//! Removes or requeues individual messages.
 
 use super::{Effect, Effects, ShardMachine};
 use crate::{
@@ -8,7 +8,8 @@ use crate::{
     outbound::{Outbound, letter::Letter},
 };
 
-/// What changes beside a queue when its messages are settled. Each method returns whether the message was there.
+/// The state outside a queue that changes when its messages are settled. Each method returns whether the message was in
+/// the queue.
 pub(super) struct Settling<'a> {
     queue: QueueId,
     now: u64,
@@ -18,7 +19,8 @@ pub(super) struct Settling<'a> {
 }
 
 impl Settling<'_> {
-    /// Removes a message, and dead-letters it where the reason and the queue say so. For a locked one that is put off.
+    /// Removes a message, and dead-letters it if the reason and the queue require that. The removal of a locked message
+    /// is deferred.
     pub(super) fn remove(&mut self, stored: &mut Queue, message: u64, reason: Reason) -> bool {
         if let Some(waiting) = stored.rules_mut().and_then(|rules| rules.locks.get_mut(&message)) {
             waiting.get_or_insert(reason);
@@ -48,7 +50,7 @@ impl Settling<'_> {
         true
     }
 
-    /// Puts a message back. A locked one is not dispatched before its lock goes.
+    /// Requeues a message. A locked message is not dispatched until it is unlocked.
     pub(super) fn requeue(&mut self, stored: &mut Queue, holding: Unsettled, node: u64) -> bool {
         let is_there = stored.count_return(holding.message, holding.returns);
         if is_there {
@@ -57,7 +59,8 @@ impl Settling<'_> {
         is_there
     }
 
-    /// Puts a message back, or removes it where it has failed too often. A delivery fails once, however often that is said.
+    /// Requeues a message, or removes it if it has failed too often. A failed delivery counts once, however often it is
+    /// reported.
     pub(super) fn fail(&mut self, stored: &mut Queue, holding: Unsettled, node: u64) -> bool {
         let Unsettled { message, returns } = holding;
         let is_news = stored.contains(message) && stored.returns(message) == returns;
@@ -69,7 +72,7 @@ impl Settling<'_> {
 }
 
 impl ShardMachine {
-    /// Settles messages of a queue, where that is there.
+    /// Settles messages of `queue`, if it exists.
     pub(super) fn settle(
         &mut self,
         queue: QueueId,
@@ -89,8 +92,8 @@ impl ShardMachine {
     }
 }
 
-/// Does something with each of these messages, in their order; it says whether the message is there. Behind one that is not, it
-/// goes on with the next that is: a range from elsewhere may claim billions.
+/// Calls `act` for each of `messages` in order; `act` returns whether the message exists. After a missing message, this
+/// skips to the next existing one, because a received range may claim billions.
 pub(super) fn each(messages: &Numbers, queue: &mut Queue, mut act: impl FnMut(&mut Queue, u64) -> bool) {
     for (first, count) in messages.ranges() {
         let end = first.saturating_add(u64::from(*count));

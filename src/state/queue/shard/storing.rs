@@ -1,4 +1,4 @@
-//! How messages come into queues. Each uses up an ordinal, stored or not, so that an entry is opened without any state.
+//! Stores messages in queues. Each message uses up an ordinal, stored or not, so that opening an entry needs no state.
 
 use std::collections::btree_map::Entry;
 
@@ -17,7 +17,7 @@ pub(super) enum Admission {
     Always,
 }
 
-/// What became of a message in one queue.
+/// The result of storing a message in one queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stored {
     Yes,

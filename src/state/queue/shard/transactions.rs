@@ -16,7 +16,8 @@ impl ShardMachine {
         self.transactions.prepared.iter().map(|(id, prepared)| (*id, prepared))
     }
 
-    /// Returns the transactions that this shard has committed as their home and not forgotten, each with the time of that.
+    /// Returns the transactions that this shard has committed as their home and not forgotten, each with its commit
+    /// time.
     pub fn committed(&self) -> impl Iterator<Item = (&Decision, u64)> {
         self.transactions.committed.values().map(|(decision, time)| (decision, *time))
     }
@@ -69,7 +70,7 @@ impl ShardMachine {
         if let Some(prepared) = self.transactions.prepared.get(&id) {
             return TransactionState::Prepared { entry: prepared.entry };
         }
-        // A part that was refused the first time is followed by no decision to commit, so it does no harm in a replay.
+        // A part that was originally refused never gets a commit decision, so preparing it in a replay is harmless.
         if !applying.is_replayed {
             if self.transactions.is_aborted(id) {
                 return TransactionState::Aborted;
@@ -190,7 +191,7 @@ impl ShardMachine {
         self.unlock(settlements, Some(id.node), applying);
     }
 
-    /// Takes the locks off messages, settles them where a node has committed, and carries out the removals that waited.
+    /// Unlocks the messages, settles them if the transaction committed, and performs the deferred removals.
     fn unlock(&mut self, settlements: &[Settle], committed_by: Option<u64>, applying: &mut Applying<'_>) {
         for &Settle { queue, held, settlement } in settlements {
             self.settle(queue, applying.effects, |settling, stored| {

@@ -1,17 +1,17 @@
-//! What says whose archive it is, and since when.
+//! The cluster record: which cluster owns the archive, and since when.
 
 use super::{Archive, ArchiveError};
 use crate::{ClusterRecord, Put};
 
 impl Archive {
-    /// Says whose archive it is; once. Returns who it is of.
+    /// Writes the cluster record unless one exists. Returns the stored record.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]: it cannot be written there, or the record that is there cannot be read.
+    /// [`ArchiveError`]: the write failed, or the existing record cannot be read.
     pub async fn put_cluster(&self, record: &ClusterRecord) -> Result<ClusterRecord, ArchiveError> {
         let name = self.name_of_cluster();
-        // Not left to the store, which may write over it: a restore goes by when the archive began.
+        // Check first, because the store might overwrite the record, and a restore relies on the archive's start time.
         if self.has(&name).await? {
             return self.cluster_record().await;
         }
@@ -21,7 +21,7 @@ impl Archive {
         }
     }
 
-    /// Whose archive it is.
+    /// Reads the cluster record.
     ///
     /// # Errors
     ///
@@ -30,8 +30,8 @@ impl Archive {
         self.get_json(&self.name_of_cluster()).await
     }
 
-    /// Whether the destination writes over what is there, as a store does that ignores `If-None-Match`. It is given the record
-    /// of the cluster once more, byte for byte: so nothing changes, and nothing is to be removed.
+    /// Returns whether the destination overwrites existing objects, as a store that ignores `If-None-Match` does. Tests
+    /// this by writing the cluster record again, byte for byte, so nothing changes and no cleanup is needed.
     ///
     /// # Errors
     ///
@@ -39,9 +39,9 @@ impl Archive {
     pub async fn writes_over(&self) -> Result<bool, ArchiveError> {
         let name = self.name_of_cluster();
         let object = self.destination.get(&name).await?;
-        // It may have been damaged on its way here.
+        // Verify it first: it may have been corrupted in transit.
         self.open(&name, object.clone()).await?;
-        // Twice, as somebody may have removed it meanwhile.
+        // Write twice, because someone may have removed it meanwhile.
         Ok(self.destination.put_new(&name, object.clone()).await? == Put::Written
             && self.destination.put_new(&name, object).await? == Put::Written)
     }

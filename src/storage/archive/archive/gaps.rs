@@ -1,10 +1,10 @@
-//! What says that a shard's log has a gap, before the base is there that ends it.
+//! Notes that record a gap in a shard's log until the base that ends it exists.
 
 use super::{Archive, ArchiveError};
 use crate::{GapNote, Put};
 
 impl Archive {
-    /// Says that a shard's log has a gap, unless that was said of one that begins with the same entry.
+    /// Records a gap in a shard's log, unless one with the same first index is already recorded.
     ///
     /// # Errors
     ///
@@ -13,8 +13,8 @@ impl Archive {
         self.put_json(self.name_of_gap(group, note.gap.from), note).await
     }
 
-    /// The last gap that was noted of a shard, unless the archive has got past it and ends before this index. None also where
-    /// that note is damaged: nothing is restored from it.
+    /// Returns a shard's latest gap note, unless the archive, which ends before index `next`, has moved past it. Also
+    /// returns `None` if the note is damaged, since nothing is restored from it.
     ///
     /// # Errors
     ///
@@ -27,7 +27,7 @@ impl Archive {
         }
     }
 
-    /// Removes the notes of a shard's gaps that begin before this index.
+    /// Removes the notes of a shard's gaps whose first index is less than `before`.
     ///
     /// # Errors
     ///
@@ -41,14 +41,14 @@ impl Archive {
         Ok(())
     }
 
-    /// The first entries of the gaps that were noted, in order. What has a name that no note has is left out.
+    /// Returns the first indexes of the noted gaps, in order. Skips names that are not valid for a note.
     async fn noted_gaps(&self, group: u32) -> Result<Vec<u64>, ArchiveError> {
         let names = self.names_in(&format!("{}/gaps", self.folder_of(group))).await?;
         let from_of = |name: String| name.parse::<u64>().ok().filter(|from| format!("{from:020}") == name);
         Ok(names.into_iter().filter_map(from_of).collect())
     }
 
-    /// The name of the note of a gap that begins with this index.
+    /// Returns the object name of the note for the gap that starts at index `from`.
     #[must_use]
     pub fn name_of_gap(&self, group: u32, from: u64) -> String {
         format!("{}/gaps/{from:020}", self.folder_of(group))

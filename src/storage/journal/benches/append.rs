@@ -1,5 +1,5 @@
-//! How many appends a second this machine's disk takes, and how long each waits: `cargo bench -p ferrymq-journal`.
-//! The journal lies under the temporary directory; set `TMPDIR` to measure another disk.
+//! Measures the throughput and latency of appends on this machine's disk: `cargo bench -p ferrymq-journal`. The journal
+//! is in the temporary directory; set `TMPDIR` to measure another disk.
 
 #![allow(clippy::unwrap_used, reason = "a measurement that fails ends")]
 
@@ -27,7 +27,7 @@ fn main() {
     }
 }
 
-/// Each thread keeps `window` records on their way, one a call.
+/// Each thread keeps `window` records in flight, and appends one record per call.
 fn measure(bytes: usize, threads: usize, window: usize) {
     let directory = tempfile::tempdir().unwrap();
     let open = || Journal::open(Arc::new(SystemDisk), directory.path(), Options::default(), &mut |_| Ok(()));

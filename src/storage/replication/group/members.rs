@@ -1,4 +1,4 @@
-//! The members of a group: the first ones, and how they are changed.
+//! A group's initial membership, and membership changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,23 +27,23 @@ pub struct ReconfigureError {
 }
 
 impl<M: Machine> Group<M> {
-    /// Makes the group begin, with these voters. Only a pristine replica can, and only for a group that was just made:
-    /// one that lost its disk must never come here. Nothing need be on the disk when this returns: only a commit shows that.
+    /// Initializes the group with `voters`. Only a pristine replica of a newly created group may do this, never one
+    /// that lost its disk. Nothing need be durable when this returns: only a commit proves that.
     ///
     /// # Errors
     ///
-    /// [`ReconfigureError`] where it has begun already.
+    /// [`ReconfigureError`] if the group is already initialized.
     pub async fn initialize(&self, voters: BTreeSet<NodeId>) -> Result<(), ReconfigureError> {
         self.raft.initialize(voters).await.map_err(|error| self.reconfigure_error(error))
     }
 
-    /// Makes these nodes the members, and no others. Voters that are new are filled first, and vote when they have caught
-    /// up; learners get all that is committed, and never vote. Takes as long as that takes; may be dropped and called again,
-    /// here or by a later leader: see [`GroupView::has_members`].
+    /// Changes the membership to exactly `voters` and `learners`. New voters catch up before they vote; learners get
+    /// all committed entries and never vote. Has no timeout. The call may be dropped and repeated, here or by a later
+    /// leader: see [`GroupView::has_members`].
     ///
     /// # Errors
     ///
-    /// [`ReconfigureError`]: this replica does not lead, or another change is under way.
+    /// [`ReconfigureError`]: this replica does not lead, or another change is in progress.
     pub async fn reconfigure(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -52,13 +52,13 @@ impl<M: Machine> Group<M> {
         self.reconfigure_if(voters, learners, ready(true)).await
     }
 
-    /// As [`Group::reconfigure`], but the voters change only if `still_wanted` says so, which is awaited when the new ones are
-    /// filled. [`Group::cautious_view`] has them from before that: so whoever stops wanting a node, and does not find it there
-    /// afterwards, knows that `still_wanted` is yet to be asked.
+    /// Like [`Group::reconfigure`], but changes the voters only if `still_wanted` returns true. It is awaited once the
+    /// new voters have caught up, and [`Group::cautious_view`] includes them from before that. So a caller that stops
+    /// wanting a node, and then does not find it in that view, knows that `still_wanted` has yet to be awaited.
     ///
     /// # Errors
     ///
-    /// As [`Group::reconfigure`]; or the voters are not wanted, and those that are new stay learners.
+    /// As [`Group::reconfigure`]; or `still_wanted` returned false, and the new voters stay learners.
     pub async fn reconfigure_if(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -79,9 +79,11 @@ impl<M: Machine> Group<M> {
             if !still_wanted.await {
                 return Err(self.reconfigure_error("it is not certain that these voters are still wanted"));
             }
-            // No other change keeps a leader from handing over: it may take long just because that one is cut off.
+            // No other change blocks a leadership transfer: a change may be slow precisely because the leader is cut
+            // off.
             let _alone = if self.is_alone_in(voters) { Some(self.alone_or_handing_over.lock().await) } else { None };
-            // All that may have taken long. Another leader may have told meanwhile who votes, and knew nothing of these.
+            // The steps above may have taken long. Meanwhile another leader may have reported the voters without
+            // knowing of these.
             let now = self.raft.metrics().borrow_watched().clone();
             if now.current_term != leadership.term || !self.hears_majority_of(&now, voters) {
                 return Err(self.reconfigure_error("the term has changed, or too few of these voters answer"));
@@ -94,20 +96,21 @@ impl<M: Machine> Group<M> {
         if gone.is_empty() { Ok(()) } else { self.change_members(ChangeMembers::RemoveNodes(gone)).await }
     }
 
-    /// Writes the members into the log once more. Each replica that begins a group writes the first entry by itself, and keeps
-    /// it whatever that of the leader says.
+    /// Appends the membership to the log again. Each replica that initializes a group writes its own first entry, and
+    /// keeps it even if the leader's differs.
     ///
     /// # Errors
     ///
-    /// [`ReconfigureError`]: this replica does not lead, or another change is under way.
+    /// [`ReconfigureError`]: this replica does not lead, or another change is in progress.
     pub async fn repeat_members(&self) -> Result<(), ReconfigureError> {
         self.change_members(ChangeMembers::AddNodes(BTreeMap::new())).await
     }
 
-    /// Voters that vote no more stay as learners.
+    /// Applies `change`. Removed voters stay as learners.
     ///
-    /// Only once this leader has committed in its own term, which openraft does not ask for. Until then an earlier one may come
-    /// back with another end of a change that is halfway done, and the majorities of the two ends need have nobody in common.
+    /// Requires that this leader has committed an entry in its own term, which openraft does not check. Until then an
+    /// earlier leader may return with a different outcome of a half-finished change, and the majorities of the two
+    /// outcomes need not overlap.
     async fn change_members(&self, change: ChangeMembers<NodeId, EmptyNode>) -> Result<(), ReconfigureError> {
         if !self.view().leadership.leading {
             return Err(self.reconfigure_error("this replica does not lead, or has committed nothing in its term yet"));
@@ -116,8 +119,8 @@ impl<M: Machine> Group<M> {
         changed.map(|_| ()).map_err(|error| self.reconfigure_error(error))
     }
 
-    /// Waits until all of these that do not vote yet have what the others have. One that is away is not waited for for long
-    /// where more voters are in sync with all of these than are now: else it would keep the others from voting.
+    /// Waits until the new `voters` have caught up. Stops waiting for an unreachable one after a while if the new set
+    /// has more voters in sync than the current one, because it would keep the others from voting.
     async fn wait_until_filled(
         &self,
         voters: &BTreeSet<NodeId>,
@@ -152,19 +155,20 @@ impl<M: Machine> Group<M> {
                     return Ok(());
                 }
             }
-            // Where nothing changes, time passes all the same.
+            // Check again even if the metrics do not change: the conditions depend on time.
             if let Ok(changed) = tokio::time::timeout(HEARD_WITHIN, metrics.changed()).await {
                 changed.map_err(|error| self.reconfigure_error(error))?;
             }
         }
     }
 
-    /// Whether this replica is the only one of these voters.
+    /// Returns whether this replica is the only node in `voters`.
     pub(super) fn is_alone_in(&self, voters: &BTreeSet<NodeId>) -> bool {
         voters.len() == 1 && voters.contains(&self.node)
     }
 
-    /// Once voters are in the log, nothing is committed without a majority of them, not even that they go again.
+    /// Returns whether a majority of `voters` responds. Once they are in the log, nothing commits without that
+    /// majority, not even their removal.
     fn hears_majority_of(&self, now: &RaftMetrics<Types>, voters: &BTreeSet<NodeId>) -> bool {
         let there = voters.iter().filter(|node| **node == self.node || was_heard(now, **node, HEARD_WITHIN));
         is_majority(there.count(), voters.len())

@@ -1,4 +1,4 @@
-//! What other replicas ask of this one: entries, votes, and the pieces of a snapshot.
+//! Handles requests from other replicas: appends, votes and snapshot chunks.
 
 use std::{io, sync::Arc};
 
@@ -26,7 +26,8 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     ///
-    /// A sentence: it cannot be read, this replica has stopped, or it has no answer for longer than its sender waits.
+    /// A message, if the request is malformed, this replica has stopped, or the response takes longer than the sender
+    /// waits.
     pub async fn handle(&self, request: Bytes) -> Result<Bytes, String> {
         let (raft, bytes) = (self.raft.clone(), request.len());
         let mut from = Reader::new(request);
@@ -39,8 +40,9 @@ impl<M: Machine> Group<M> {
                 let response = if is_heartbeat {
                     self.unanswered.ask(Some(term), self.stale_after, append).await?
                 } else {
-                    // Entries do not wait for heartbeats: they may make the room that is waited for. They come one request at a
-                    // time. But openraft takes none while it saves a vote, and each copy that is sent again would be kept.
+                    // Entries do not queue behind heartbeats, because they may free the space that those wait for. They
+                    // arrive one request at a time. But openraft processes none while it saves a vote, and every resent
+                    // copy would be kept.
                     let mut saves_vote = self.log.saves_vote.subscribe();
                     let append = async move {
                         // It fails only without a sender, and the log has one.
@@ -69,7 +71,7 @@ impl<M: Machine> Group<M> {
                 self.may_vote_for(&request)?;
                 let pre_vote = async move { raft.pre_vote(request).await.map_err(|error| error.to_string()) };
                 let response = self.unanswered.ask(None, self.stale_after, pre_vote).await?;
-                // Only now: the request may have waited behind the sync of a vote.
+                // Check only now: the request may have waited behind the sync of a vote.
                 self.log.patience.allow_next_term().map_err(|error| error.to_string())?;
                 Ok(codec::vote_response(&response))
             }
@@ -87,8 +89,8 @@ impl<M: Machine> Group<M> {
         let text = |error: ferrymq_wire::Malformed| error.to_string();
         let vote = codec::take_vote(&mut from).map_err(text)?;
         let meta = codec::take_snapshot_meta(&mut from).map_err(text)?;
-        // Before it takes the place of what the next leader sends. Only by a later term: openraft takes every answer for
-        // success whose vote is not above the sender's.
+        // Reject a stale leader's snapshot before it displaces the next leader's. Reject only with a later term:
+        // openraft treats every response as success unless its vote is higher than the sender's.
         let own = self.log.index().vote();
         if let Some(later) = own.filter(|own| own.leader_id.term > vote.leader_id.term) {
             return Ok(self.answer_to_piece(&later));
@@ -103,14 +105,14 @@ impl<M: Machine> Group<M> {
                 while !from.is_empty() {
                     entries.push((from.u64("index").map_err(text)?, from.bytes("entry").map_err(text)?));
                 }
-                // A piece that is not full is the last one: with the state behind it, what the replica had before goes.
+                // A partial chunk is the last one, and the state that follows it frees the replica's old data.
                 let is_full = entries.iter().map(|(_, record)| record.len()).sum::<usize>() >= network::CHUNK;
                 if is_full && self.store.journal().is_in_last_segment() {
-                    // Or it would be sent again at once.
+                    // Delay the error, or the leader would resend immediately.
                     tokio::time::sleep(FULL_RETRY).await;
                     return Err("the disk is full: the replica is filled once messages are consumed".to_owned());
                 }
-                // Whoever gave up on a piece sends it again, and each copy would wait in memory behind the first.
+                // A sender that gave up on a chunk resends it, and each copy would wait in memory behind the first.
                 if tokio::time::timeout(FULL_RETRY, self.log.until_sent_are_kept()).await.is_err() {
                     return Err("the disk is full or slow: entries that came before are not written yet".to_owned());
                 }
@@ -120,8 +122,8 @@ impl<M: Machine> Group<M> {
                 let offset = from.u64("offset").map_err(text)?;
                 let last = from.u8("last").map_err(text)? == 1;
                 let part = from.rest();
-                // It is written once more as it is installed. That would wait for room which only a state makes, and no
-                // smaller one could take its place. One that is not ahead of this replica is not installed.
+                // Installing writes the state a second time. That would wait for space that only a snapshot can free,
+                // and no smaller one could replace it. A snapshot that is not ahead of this replica is not installed.
                 let is_installed = last && meta.last_log_id.is_some_and(|id| id.index > self.applied());
                 if is_installed && self.store.lacks_beside_last_segment(offset.saturating_add(2 * part.len() as u64)) {
                     let file = self.incoming().place(offset, part.len())?;
@@ -138,9 +140,9 @@ impl<M: Machine> Group<M> {
         Ok(self.answer_to_piece(&answer))
     }
 
-    /// The sender goes on only where the vote is its own.
+    /// Encodes the response to a chunk. The sender continues only if `vote` is its own.
     fn answer_to_piece(&self, vote: &Vote) -> Bytes {
-        // What was purged here was applied here: what is needed of it is kept here.
+        // Entries purged here were also applied here, so the needed ones are already kept.
         let purged = self.log.index().purged().map_or(0, |id| id.index);
         let mut out = BytesMut::with_capacity(25);
         codec::put_vote(&mut out, vote);
@@ -148,7 +150,7 @@ impl<M: Machine> Group<M> {
         out.freeze()
     }
 
-    /// A snapshot begins to come in.
+    /// Starts receiving a snapshot.
     pub(crate) async fn begin_incoming(&self) -> Result<(), String> {
         let snapshot = self.snapshot.clone();
         let file = blocking(move || snapshot.incoming()).await.map_err(|error| error.to_string())?;
@@ -156,7 +158,7 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// Entries that the state of the snapshot needs.
+    /// Stores entries that the incoming snapshot needs.
     pub(crate) async fn keep_incoming(&self, entries: Vec<KeptEntry>) -> Result<(), String> {
         let last = entries.last().map_or(0, |(index, _)| *index);
         self.log.keep_sent(entries).await.map_err(|error| error.to_string())?;
@@ -164,7 +166,7 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// A part of its state; with the last one it is installed, and this gives the vote that the replica has then.
+    /// Stores a part of the incoming state. After the last part, installs the snapshot and returns the replica's vote.
     pub(crate) async fn take_incoming(
         &self,
         vote: Vote,
@@ -183,31 +185,36 @@ impl<M: Machine> Group<M> {
         let Some(snapshot) = whole else { return Ok(None) };
         let (raft, snapshot_file) = (self.raft.clone(), self.snapshot.clone());
         let cut = self.cut_before_install(vote, &meta);
-        // A task of its own: the state is installed also where the link ends meanwhile, and nobody waits here any more.
+        // Use a separate task, so that the snapshot is installed even if the connection closes and this future is
+        // dropped.
         let installing = task::spawn(async move {
             let answer = async {
                 if let Some(cut) = cut {
-                    // Where the vote is refused, it is so for the state as well.
+                    // If openraft rejects the vote here, it rejects it for the snapshot too.
                     raft.append_entries(cut).await.map_err(|error| error.to_string())?;
                 }
                 let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
                 installed.map(|answer| answer.vote).map_err(|error| error.to_string())
             }
             .await;
-            // The name may be that of the next state by now, which loses nothing: its file is open, and goes once it is closed.
+            // The name may belong to the next incoming state by now. That is harmless: its file is open, and lasts
+            // until it is closed.
             let removed = blocking(move || snapshot_file.remove_incoming()).await;
             answer.and_then(|answer| removed.map(|()| answer).map_err(|error| error.to_string()))
         });
         installing.await.map_err(|error| error.to_string())?.map(Some)
     }
 
-    /// The request by which openraft cuts the log from the last entry of a state on, where the log has another one there.
+    /// Returns the request that makes openraft truncate the log from the snapshot's last index, if the log has a
+    /// conflicting entry there.
     ///
-    /// By itself it would cut off all that it does not know to be committed, which after a start is all behind the replica's own
-    /// snapshot, and before the state is written: killed in between, the replica would vote without entries that were committed,
-    /// and know the members of long ago. What is doubtful of the rest goes once the state is on the disk: see `cut_doubtful`.
+    /// On its own, openraft would truncate everything that it does not know to be committed, which after a restart is
+    /// everything after the replica's own snapshot. It would do so before the new snapshot is written. After a crash in
+    /// between, the replica would vote without committed entries, and with an outdated membership. The remaining
+    /// doubtful entries are truncated once the snapshot is durable: see `cut_doubtful`.
     ///
-    /// Until the replica has the sender's vote, an earlier leader can still put another entry there: so it is made then in any case.
+    /// Until the replica has the sender's vote, an earlier leader can still append a conflicting entry, so the request
+    /// is always made in that case.
     pub(super) fn cut_before_install(&self, vote: Vote, meta: &SnapshotMeta) -> Option<AppendEntriesRequest<Types>> {
         let (state, index) = (meta.last_log_id?, self.log.index());
         let has_another = index.slot(state.index).is_some_and(|slot| slot.term != state.leader_id.term);
@@ -216,22 +223,22 @@ impl<M: Machine> Group<M> {
         (has_another || may_get_another).then_some(cut)
     }
 
-    /// Forgets all that has come in of snapshots, of a replica that has nothing else.
+    /// Forgets all received snapshot data, on a replica that has nothing else.
     pub(crate) async fn forget_incoming(&self) -> Result<(), String> {
-        // What is written again behind the mark would be found by the next start. Once that is given to the journal, nothing is left
-        // to be written again: and the upkeep of all shards would wait here for just the room that it makes.
+        // Exclude upkeep: the next start would find entries rewritten after the mark. Unlock once the mark is queued:
+        // nothing is left to rewrite, and the upkeep of all shards would wait here for the very space that it frees.
         let upkeep = self.upkeep.lock().await;
         let on_disk = self.log.forget_kept().map_err(|error| error.to_string())?;
         drop(upkeep);
         on_disk.await.map_err(|error| error.to_string())?;
-        // If it was let go of meanwhile, the file may be that of whoever has opened it again.
+        // If the replica was closed meanwhile, the file may belong to a reopened one.
         let Some(_step) = self.step_of_upkeep().await else { return Err("it was let go of".to_owned()) };
         *self.incoming() = Incoming::default();
         let snapshot = self.snapshot.clone();
         blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())
     }
 
-    /// Removes what has come of a state from a leader of an earlier term than this.
+    /// Removes a partly received state whose sender led in a term before `term`.
     pub(super) async fn remove_incoming_before(&self, term: u64) -> io::Result<()> {
         let given_up = self.incoming().give_up_before(term);
         let Some(file) = given_up else { return Ok(()) };
@@ -243,7 +250,7 @@ impl<M: Machine> Group<M> {
         .await
     }
 
-    /// On a full disk the journal needs what the state in this file takes. Whoever sends it begins again.
+    /// Abandons the state in `file`, because on a full disk the journal needs its space. The sender starts over.
     async fn give_up_incoming(&self, file: Arc<dyn DiskFile>) -> Result<(), String> {
         self.incoming().give_up(&file);
         let snapshot = self.snapshot.clone();
@@ -251,7 +258,7 @@ impl<M: Machine> Group<M> {
         self.log.make_room().await.map_err(|error| error.to_string())
     }
 
-    /// Whether who asks for this replica's vote has at least what it had before it forgot that.
+    /// Fails if the candidate's log is behind the log that this replica has forgotten.
     fn may_vote_for(&self, request: &VoteRequest<Types>) -> Result<(), String> {
         let had = self.log.index().forgotten();
         if request.last_log_id < had { Err("it has less than this replica once had".into()) } else { Ok(()) }

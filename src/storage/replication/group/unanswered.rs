@@ -1,7 +1,8 @@
-//! Heartbeats, votes and pre-votes of other replicas that openraft has got, and has not answered.
+//! Limits the heartbeats, votes and pre-votes from other replicas that openraft has received but not answered.
 //!
-//! It answers behind the disk, or behind a state that is being installed, and neither has a limit. Until then it keeps each
-//! request, also where nobody waits for the answer any more. So it is given only so many, and with that many it is *stuck*.
+//! Openraft's answers wait for the disk or for a snapshot installation, and neither has a time limit. It keeps each
+//! request until then, even if the sender has given up. So it gets only a limited number, and at that limit it counts
+//! as *stuck*.
 
 use std::{
     future::Future,
@@ -14,14 +15,14 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::task;
 
-/// Heartbeats of some 25 to 50 s: a disk that is only slow never gets there.
+/// About 25 to 50 s of heartbeats. A disk that is merely slow never reaches this.
 pub(super) const MOST: usize = 256;
 
-/// What openraft has not answered of one replica's requests.
+/// The requests to one replica that openraft has not answered.
 pub(super) struct Unanswered {
-    /// How many. Wakes only where it gets stuck, and where that ends.
+    /// Their number. Notifies only when openraft becomes stuck or stops being stuck.
     count: watch::Sender<usize>,
-    /// The latest term of a leader that it was told of.
+    /// The highest leader term seen so far.
     term: AtomicU64,
 }
 
@@ -37,7 +38,7 @@ impl Drop for Counted {
     }
 }
 
-/// A request that is given up goes on in a task of its own: it counts for as long as openraft has it.
+/// Moves an abandoned request to its own task, so that it counts for as long as openraft holds it.
 struct InFlight<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> Drop for InFlight<T> {
@@ -48,8 +49,8 @@ impl<T: Send + 'static> Drop for InFlight<T> {
     }
 }
 
-/// Gives up on an answer after `limit`, which is to be no less than the sender waits: meanwhile its request is one of those that a
-/// link takes at a time, for all groups together.
+/// Gives up on `answer` after `limit`, which must be at least the sender's timeout. While it waits, the request counts
+/// against the link's limit on concurrent requests, which all groups share.
 pub(super) async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     timeout(limit, answer).await.unwrap_or_else(|_| Err("this replica waits for its disk".to_owned()))
 }
@@ -59,15 +60,15 @@ impl Unanswered {
         Self { count: watch::Sender::new(0), term: AtomicU64::new(0) }
     }
 
-    /// How many there are, whenever that comes to [`MOST`] or falls below it.
+    /// Subscribes to the count. Notifies when it reaches [`MOST`] or falls below it.
     pub(super) fn watch(&self) -> watch::Receiver<usize> {
         self.count.subscribe()
     }
 
-    /// Runs a request once openraft is not stuck, and gives its answer. Ends [`within`] `limit`.
+    /// Runs `request` once openraft is not stuck, and returns its response. Finishes [`within`] `limit`.
     ///
-    /// `leads_in` is the term of its sender, where that leads. The first word of a leader is never held back: what has come of the
-    /// state of the one before goes by that, which may be the room that is waited for.
+    /// `leads_in` is the sender's term, if it is a leader. A leader's first request is never held back: it discards the
+    /// previous leader's partial snapshot, which may free the space that openraft waits for.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         leads_in: Option<u64>,
@@ -102,7 +103,7 @@ impl Unanswered {
                 return Counted(self.count.clone());
             }
             let mut count = self.watch();
-            // It fails only without a sender, and here is one.
+            // This fails only without a sender, and `self` holds one.
             let _ = count.wait_for(|count| *count < MOST).await;
         }
     }

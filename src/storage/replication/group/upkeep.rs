@@ -1,4 +1,4 @@
-//! How a group's log is kept short: when a snapshot is made, and what is purged behind it.
+//! Keeps a group's log short: decides when to take a snapshot and how far to purge.
 
 use std::{io, sync::atomic::Ordering};
 
@@ -8,33 +8,33 @@ use tokio::sync::MutexGuard;
 use super::Group;
 use crate::{log::Scrub, machine::Machine};
 
-/// A log may grow by this much, or by as much as its last snapshot has, before the next snapshot is made.
+/// A log may grow by this many bytes, or by the size of its last snapshot if that is larger, before the next snapshot.
 const SNAPSHOT_AFTER_BYTES: u64 = 32 << 20;
-/// A group that holds a segment this many behind the newest is made to let go of it.
+/// A group must release a segment that is more than this many behind the newest.
 const SEGMENTS_HELD: u64 = 4;
-/// Entries kept behind a snapshot, for followers that are a little behind.
+/// The entries before a snapshot that stay in the log, for followers that lag slightly.
 const ENTRIES_KEPT: u64 = 128;
-/// A log may have this many entries more than its last snapshot before the next is made: each takes memory.
+/// The number of log entries that triggers the next snapshot, because each takes memory.
 const SNAPSHOT_AFTER_ENTRIES: u64 = 16_384;
-/// Or this many for each MiB of its last snapshot, so that what a snapshot costs is spread over more of them.
+/// Raises that number to this many entries per MiB of the last snapshot, to amortize the cost of a large snapshot.
 const SNAPSHOT_AFTER_ENTRIES_A_MIB: u64 = 1024;
-/// A log may have this many entries beyond that for a snapshot that is on its way to another replica.
+/// The extra entries that a log may hold while a snapshot is in flight to another replica.
 const ENTRIES_HELD: u64 = 262_144;
 
-/// What is known of how the log was kept short.
+/// The state that upkeep keeps between runs.
 #[derive(Default)]
 pub(crate) struct Upkeep {
-    /// Bytes that it had taken when the last snapshot was made.
+    /// The log's appended bytes at the time of the last snapshot.
     snapshot_at: u64,
-    /// The term in which a purge was last asked for once more, and up to which entry.
+    /// The term and index of the last repeated purge request.
     asked_again: (u64, u64),
-    /// It was given back, and may be another one's.
+    /// Whether the log was returned to the store. It may have a new owner.
     pub(super) closed: bool,
 }
 
 impl<M: Machine> Group<M> {
-    /// Keeps the log short and the journal small: does [`Group::shorten`], and writes again what is needed of segments before
-    /// `clean_before`, which can take minutes. To be called a few times a second.
+    /// Keeps the log short and the journal small: runs [`Group::shorten`], then rewrites the needed entries in segments
+    /// before `clean_before`, which can take minutes. Call this a few times a second.
     ///
     /// # Errors
     ///
@@ -44,23 +44,25 @@ impl<M: Machine> Group<M> {
         self.rewrite(clean_before).await
     }
 
-    /// Held for one step of upkeep; none where the replica was let go of.
+    /// Takes the lock for one step of upkeep. Returns `None` if the replica is closed.
     pub(crate) async fn step_of_upkeep(&self) -> Option<MutexGuard<'_, Upkeep>> {
         let upkeep = self.upkeep.lock().await;
         (!upkeep.closed).then_some(upkeep)
     }
 
-    /// Begins a snapshot where the log has grown, or holds a segment that is old or before `clean_before`, or another replica does
-    /// not take the last one; purges the log behind that. Beside [`Group::upkeep`] it waits for one write of that at most.
+    /// Starts a snapshot if the log has grown, if it pins a segment that is old or before `clean_before`, or if another
+    /// replica does not accept the last snapshot. Purges the log that the snapshot covers. Waits for at most one write
+    /// of a concurrent [`Group::upkeep`].
     ///
-    /// Entries behind a snapshot that is on its way to another replica stay, as long as the journal and memory can spare that.
+    /// Retains the entries after a snapshot in flight to another replica, as long as journal space and memory allow.
     ///
     /// # Errors
     ///
     /// The disk failed, or the replica has stopped.
     pub async fn shorten(&self, clean_before: u64) -> io::Result<()> {
         let Some(mut upkeep) = self.step_of_upkeep().await else { return Ok(()) };
-        // A leader sends its snapshot again until it has arrived. The next one may have the log, and send none in its place.
+        // A leader resends its snapshot until it arrives. But the next leader may still have the log, and send none to
+        // replace the partial one.
         let term = self.log.index().vote().map_or(0, |vote| vote.leader_id.term);
         self.remove_incoming_before(term).await?;
         let current = self.store.journal().current_segment();
@@ -75,20 +77,22 @@ impl<M: Machine> Group<M> {
         let holds = is_in_the_way || oldest.is_some_and(|oldest| oldest < current.saturating_sub(SEGMENTS_HELD));
         let much = grown.saturating_sub(upkeep.snapshot_at) >= SNAPSHOT_AFTER_BYTES.max(self.snapshot.size());
         let many = SNAPSHOT_AFTER_ENTRIES.max((self.snapshot.size() >> 20) * SNAPSHOT_AFTER_ENTRIES_A_MIB);
-        // Where a majority is away nothing is committed, and what holds the segment stays: its state is on the disk already.
+        // Without a quorum nothing commits, so the entries that pin the segment stay, and the current state is already
+        // on disk.
         let (snapshot, has_changed, may_be_put_off) = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
             let may_be_put_off = now.replication.is_none() && now.purged < now.snapshot;
             (now.snapshot.map_or(0, |id| id.index), now.snapshot < now.last_applied, may_be_put_off)
         };
-        // Cleaning comes first, so that the journal takes no more for another replica than it may anyway.
+        // Cleaning has priority, so that retaining entries for another replica never grows the journal beyond its usual
+        // limit.
         let can_spare = !is_in_the_way && entries < many + ENTRIES_HELD && !self.store.is_short_of_space();
         let sent = self.outgoing.earliest(self.purged_to.load(Ordering::Relaxed), tokio::time::Instant::now());
         let held_after = sent.filter(|sent| can_spare && *sent < snapshot);
-        // No snapshot shortens a log that is held: one would be made at each upkeep.
+        // A snapshot cannot shorten a retained log, so every upkeep would take another one.
         let is_long = held_after.is_none() && (holds || entries >= many);
-        // A queue that is purged shrinks the state, and adds next to nothing to the log.
+        // Purging a queue shrinks the state but adds almost nothing to the log.
         let is_refused = self.outgoing.wants_later_than(self.snapshot.size()) && !self.store.is_short_of_space();
         if has_changed && (much || is_long || is_refused) {
             upkeep.snapshot_at = grown;
@@ -100,15 +104,15 @@ impl<M: Machine> Group<M> {
         if self.purged_to.fetch_max(upto, Ordering::Relaxed) < upto {
             self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
         } else if may_be_put_off && upto > 0 && upto == snapshot && upkeep.asked_again != (term, upto) {
-            // A leader puts off the purge of entries that it is sending, and openraft does not come back to that when it leads no
-            // more. It heeds only who asks for more than before, and purges nothing beyond its snapshot.
+            // A leader defers purging entries that it is sending, and openraft does not retry after it loses
+            // leadership. It acts only on a higher index than before, and never purges beyond its snapshot.
             upkeep.asked_again = (term, upto);
             self.raft.trigger().purge_log(upto + 1).await.map_err(io::Error::other)?;
         }
         Ok(())
     }
 
-    /// Its log, to be scrubbed. For one step: it does not follow later snapshots.
+    /// Returns a scrubber for the log. Use it for one step only: it does not track later snapshots.
     #[must_use]
     pub fn scrub(&self) -> Scrub {
         let replayed_from = self.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index + 1);

@@ -1,4 +1,4 @@
-//! What a replica knows of its group: who leads, who votes, and who is in sync.
+//! A replica's view of its group: the leader, the voters, and which of them are in sync.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
 
 /// How far behind a replica may be, in entries, and still count as in sync.
 pub(super) const IN_SYNC_WITHIN: u64 = 64;
-/// A node that has not answered for so long is not in sync, whatever it had.
+/// A node that has not responded for this long is not in sync, however complete its log was.
 pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(2);
 
 /// Who leads, as far as this replica knows.
@@ -26,34 +26,35 @@ pub struct Leadership {
     pub term: u64,
     /// The leader.
     pub leader: Option<NodeId>,
-    /// This replica is the leader, and has applied an entry of its own term: its machine has all that was committed.
+    /// Whether this replica is the leader and has applied an entry of its own term, so that its state machine has all
+    /// committed entries.
     pub leading: bool,
 }
 
-/// What a replica knows of its group.
+/// A replica's view of its group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupView {
-    /// Who leads.
+    /// The leader and its term.
     pub leadership: Leadership,
-    /// Who votes.
+    /// The voters.
     pub voters: BTreeSet<NodeId>,
-    /// The voters once more; while they are being changed, those before and those after, of whom each side needs a majority
-    /// of its own. None before the group has begun.
+    /// The voter sets: normally one; during joint consensus the old and the new, each of which needs its own majority.
+    /// Empty before the group is initialized.
     pub sides: Vec<BTreeSet<NodeId>>,
-    /// Who has a replica and does not vote: because it is being filled, or for good.
+    /// The replicas that do not vote, either while they catch up or permanently.
     pub learners: BTreeSet<NodeId>,
     /// Index of the last entry that the machine has applied.
     pub applied: u64,
-    /// On the leader: the voters that have all that is committed, or nearly, and can be sent what comes next.
+    /// On the leader: the voters that have all or nearly all committed entries, and can be sent new ones.
     pub in_sync: BTreeSet<NodeId>,
-    /// On the leader: entries that the voter furthest behind has not got.
+    /// On the leader: the number of entries that the slowest voter lacks.
     pub lag: u64,
     /// The group stopped for good: its disk failed.
     pub failed: bool,
 }
 
 impl GroupView {
-    /// These are the members, and no change of them is under way.
+    /// Returns whether the members are exactly `voters` and `learners`, with no membership change in progress.
     #[must_use]
     pub fn has_members(&self, voters: &BTreeSet<NodeId>, learners: &BTreeSet<NodeId>) -> bool {
         #[cfg(feature = "simulation")]
@@ -63,7 +64,7 @@ impl GroupView {
         self.sides.iter().eq([voters]) && self.learners == *learners
     }
 
-    /// On the leader: a majority is in sync, on each side.
+    /// On the leader: returns whether a majority of each voter set is in sync.
     #[must_use]
     pub fn is_majority_in_sync(&self) -> bool {
         self.sides.iter().all(|side| is_majority(side.intersection(&self.in_sync).count(), side.len()))
@@ -71,15 +72,15 @@ impl GroupView {
 }
 
 impl<M: Machine> Group<M> {
-    /// Much is committed, by what a leader said last, that the machine has not applied.
+    /// Returns whether the state machine lags far behind the commit index that a leader last reported.
     #[must_use]
     pub fn is_behind(&self) -> bool {
         let committed = self.raft.metrics().borrow_watched().cluster_committed.map_or(0, |id| id.index);
         committed.saturating_sub(self.applied()) > IN_SYNC_WITHIN
     }
 
-    /// Whether a majority of the voters, on each side, has answered this replica within so long; itself counts, so that the only
-    /// voter always has one. `None` where it does not lead in this term.
+    /// Returns whether a majority of each voter set has responded to this replica in the last `within`. It counts
+    /// itself, so a sole voter always has a majority. Returns `None` if it does not lead in `term`.
     #[must_use]
     pub fn has_heard_majority(&self, term: u64, within: Duration) -> Option<bool> {
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -91,19 +92,19 @@ impl<M: Machine> Group<M> {
         Some(sides.iter().all(|side| is_majority(side.iter().filter(|node| is_there(**node)).count(), side.len())))
     }
 
-    /// What this replica knows of its group. The members are those that its log names last, committed or not.
+    /// Returns this replica's view of its group, with the latest membership in its log, committed or not.
     #[must_use]
     pub fn view(&self) -> GroupView {
         let metrics = self.raft.metrics().borrow_watched().clone();
         self.view_with(&metrics, metrics.membership_config.membership().get_joint_config().clone())
     }
 
-    /// As [`Group::view`], for whoever takes nodes away by it: voters count until it is committed that they vote no more. Until
-    /// then that entry may be on no disk, and after a start their votes are needed again. Those that are about to
-    /// be the voters count already, as one more side: see [`Group::reconfigure_if`].
+    /// Like [`Group::view`], for callers that use it to remove nodes. A voter counts until its removal is committed:
+    /// before that, the entry may be on no disk, and the vote would be needed again after a restart. Upcoming voters
+    /// already count, as an extra voter set: see [`Group::reconfigure_if`].
     #[must_use]
     pub fn cautious_view(&self) -> GroupView {
-        // Before the log is looked at: they go from here to there.
+        // Read this before the log's membership: voters move from `coming` into the log.
         let coming = lock(&self.coming).upgrade();
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut sides = metrics.committed_membership_config.membership().get_joint_config().clone();
@@ -124,7 +125,8 @@ impl<M: Machine> Group<M> {
         if let Some(replication) = &metrics.replication {
             for (node, matched) in replication {
                 let behind = last.saturating_sub(matched.map_or(0, |id| id.index));
-                // Heartbeats take another lane, and few entries pile up behind one that does not get through.
+                // Check the bulk lane too: heartbeats use another lane, and few entries pile up behind one that is
+                // stuck.
                 let follows = was_heard(metrics, *node, HEARD_WITHIN) && self.transport.carries_entries(*node);
                 if voters.contains(node) && *node != self.node {
                     lag = lag.max(behind);
@@ -147,7 +149,7 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// On the leader: the members do not have this node among them any more, for good.
+    /// On the leader: returns whether the removal of `node` from the members is final.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -159,7 +161,7 @@ impl<M: Machine> Group<M> {
     }
 }
 
-/// On the leader: a node has answered within so long.
+/// On the leader: returns whether `node` has responded in the last `within`.
 pub(super) fn was_heard(metrics: &RaftMetrics<Types>, node: NodeId, within: Duration) -> bool {
     let answered = metrics.heartbeat.as_ref().and_then(|acks| acks.get(&node).copied().flatten());
     answered.is_some_and(|at| at.elapsed() < within)

@@ -14,9 +14,9 @@ use crate::{
 };
 
 impl GroupLog {
-    /// Writes the small records again where they lie in segments before `segment`, so that they do not hold these.
+    /// Rewrites the vote and marks if they are in segments before `segment`, so that they do not pin those segments.
     pub(crate) fn refresh(&self, segment: u64) -> io::Result<()> {
-        // Locked for all of it: a vote that is given meanwhile must not be followed by the one before it.
+        // Hold the lock throughout: the old vote must not be written after a concurrent new one.
         let mut index = self.index();
         let OldMarks { vote, purged, forgotten } = index.old_marks(segment);
         if let Some(vote) = vote {
@@ -32,25 +32,25 @@ impl GroupLog {
         Ok(())
     }
 
-    /// A record that says something of the log up to an entry.
+    /// Builds a mark record that covers the log up to `upto`.
     fn mark(&self, kind: u8, upto: LogId) -> Record {
         let mut payload = BytesMut::with_capacity(8);
         payload.write_u64(upto.leader_id.term);
         self.record(kind, upto.index, payload.freeze())
     }
 
-    /// Forgets all but the vote, and how far the log went. Nobody may use the log meanwhile.
+    /// Forgets everything except the vote and the last log id. Nobody may use the log meanwhile.
     pub(crate) async fn forget(&self) -> io::Result<()> {
         let (tell, told) = told();
         let (last, mark) = {
             let mut index = self.index();
             let last = index.last().max(index.forgotten()).unwrap_or(log_id(0, 0));
-            // From here on, so that nothing comes behind the mark: see `begin_after`.
+            // Close the log now, so that nothing is written after the mark: see `begin_after`.
             index.end();
             (last, self.write(self.mark(FORGET, last), tell)?)
         };
         self.synced(told).await?;
-        // Not before: until the mark is on disk, what it forgets is there.
+        // Release only now: the forgotten records still count until the mark is durable.
         let dead = {
             let mut index = self.index();
             let dead = index.forget(last, mark);
@@ -62,8 +62,9 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Forgets what came in for a state, of a log that has nothing else and stays in use; gives what waits until that is on
-    /// the disk. To give it free is not enough: a start finds it again, and takes it for the entries that have got its indexes since.
+    /// Forgets the entries received for a snapshot, in a log that has nothing else and stays in use. Returns a future
+    /// that waits until this is durable. Releasing them is not enough: recovery would find them again, and mistake them
+    /// for the entries that have taken their indexes since.
     pub(crate) fn forget_kept(&self) -> io::Result<impl Future<Output = io::Result<()>>> {
         let (tell, told) = told();
         {
@@ -72,7 +73,7 @@ impl GroupLog {
             if index.last().is_some() {
                 return Err(io::Error::other("it has a log already"));
             }
-            // At once: no state needs it, and on a full disk the mark may need its space.
+            // Release them immediately: no snapshot needs them, and on a full disk the mark may need their space.
             index.sweep(0..=u64::MAX, |_| false, |dead| self.journal.release(dead));
             let last = index.forgotten().unwrap_or(log_id(0, 0));
             let mark = self.write(self.mark(FORGET, last), tell)?;
@@ -102,21 +103,21 @@ impl GroupLog {
     ) -> io::Result<()> {
         let position = self.write(self.mark(PURGE, upto), done)?;
         let mut dead = index.cut_to(upto, |entry| self.needs(entry));
-        // Most of it goes at once: on a full disk the mark may need its space. Until the mark is there, the last entry says
-        // how far the log went.
+        // Release most entries immediately: on a full disk the mark may need their space. Until the mark is durable,
+        // the last entry records how far the log went.
         let last = dead.pop().map(|(last, _)| last);
         self.release_after(position, last.into_iter().chain(index.marked(position)));
         self.journal.release_each(dead);
         Ok(())
     }
 
-    /// The log begins behind a state that was installed; returns when that is on the disk.
+    /// Makes the log start after an installed snapshot. Returns once that is durable.
     pub(crate) async fn begin_after(&self, last: LogId) -> io::Result<()> {
         let (tell, told) = told();
         {
             let mut index = self.index();
-            // Openraft's worker goes on with a state after its replica was stopped. By a mark behind that of what was forgotten the
-            // next start would miss a snapshot, and take all data for damaged.
+            // Openraft's worker continues to install a snapshot after its replica has stopped. With a purge mark after
+            // the forget mark, the next start would miss a snapshot and treat all data as damaged.
             index.in_use()?;
             self.write_purge(&mut index, last, tell)?;
         }

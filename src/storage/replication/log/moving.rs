@@ -1,4 +1,4 @@
-//! Entries of a log that are written again, so that the segments can go that they lie in.
+//! Rewrites log entries, so that their old segments can be deleted.
 
 use std::io;
 
@@ -8,12 +8,12 @@ use ferrymq_journal::Position;
 use super::{GroupLog, told};
 use crate::{log_index::MOVED, rewriting::some_before};
 
-/// An entry of a log: its index, where it lies, and its record.
+/// A log entry's index, position and record.
 type Logged = (u64, Position, Bytes);
 
 impl GroupLog {
-    /// Entries of the log from this one on that lie in segments before `segment`, some at a time; and the entry to go on from,
-    /// where there may be more. Blocks for reads of the disk.
+    /// Returns a batch of the log entries from index `from` that are in segments before `segment`, and the index to
+    /// resume from if there may be more. Blocks on disk reads.
     pub(crate) fn logged_before(&self, segment: u64, from: u64) -> io::Result<(Vec<Logged>, Option<u64>)> {
         let (places, next) = {
             let index = self.index();
@@ -23,18 +23,19 @@ impl GroupLog {
         };
         let mut entries = Vec::with_capacity(places.len());
         for (entry, position) in places {
-            // One that is gone left the log meanwhile.
+            // A missing entry has left the log meanwhile.
             entries.extend(self.read_there(position)?.map(|record| (entry, position, record)));
         }
         Ok((entries, next))
     }
 
-    /// Writes these entries again where the log has them still; returns when they are on the disk, and lets go of where they lay
-    /// then.
+    /// Rewrites those of `entries` that are still in the log. Once they are durable, releases the old records and
+    /// returns.
     pub(crate) async fn move_entries(&self, mut entries: Vec<Logged>) -> io::Result<()> {
         let (tell, told) = told();
         {
-            // Locked for all of it: what is cut off meanwhile must not come back behind the mark of that.
+            // Hold the lock throughout: an entry that is truncated meanwhile must not reappear after the truncation
+            // mark.
             let mut index = self.index();
             index.in_use()?;
             entries.retain(|(entry, position, _)| index.slot(*entry).is_some_and(|slot| slot.position == *position));

@@ -1,4 +1,5 @@
-//! Entries that are read from the journal, for the machine or for another replica, while they may be moved or given free.
+//! Reads entries from the journal, for the state machine or another replica, while they may be moved or freed
+//! concurrently.
 
 use std::io;
 
@@ -12,8 +13,7 @@ use crate::{
 };
 
 impl GroupLog {
-    /// The command of an entry that the machine has applied and needs. Blocks for a read of the disk where it is not in
-    /// memory.
+    /// Returns the command of an applied entry that the state machine needs. Blocks on a disk read unless it is cached.
     pub(crate) fn command(&self, index: u64) -> io::Result<Bytes> {
         let position = {
             let known = self.index();
@@ -29,15 +29,15 @@ impl GroupLog {
         }
     }
 
-    /// An entry that lay there when it was looked up; none where it was given free since.
+    /// Reads the entry that a lookup found at `position`. Returns `None` if it has been freed since.
     pub(crate) fn read_at(&self, index: u64, position: Position) -> io::Result<Option<Entry>> {
         let record = self.read_record(index, position)?;
         let entry = record.map(|record| codec::take_entry(index, record)).transpose();
         entry.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// The record of an entry that lay there when it was looked up; none where it was given free since. That its segment is
-    /// gone does not say so: what is needed of a segment is written again elsewhere before that goes.
+    /// Reads the record that a lookup found at `position`. Returns `None` if the entry has been freed since. A deleted
+    /// segment does not imply that: live entries are rewritten elsewhere before their segment is deleted.
     fn read_record(&self, index: u64, mut position: Position) -> io::Result<Option<Bytes>> {
         loop {
             if let Some(record) = self.read_there(position)? {
@@ -55,7 +55,7 @@ impl GroupLog {
         }
     }
 
-    /// The record at a place; none where its segment is gone. Everything else ends the node.
+    /// Reads the record at `position`. Returns `None` if its segment was deleted. Any other error stops the node.
     pub(super) fn read_there(&self, position: Position) -> io::Result<Option<Bytes>> {
         match self.journal.read(position) {
             Ok(record) => Ok(Some(record)),
@@ -69,8 +69,8 @@ impl GroupLog {
         io::Error::other(error)
     }
 
-    /// Entries that the machine needs, from `from` to `upto`, as they go to another replica: about `limit` bytes, but
-    /// always one where there is one. Blocks for reads of the disk.
+    /// Returns the entries from `from` to `upto` that the state machine needs, encoded for another replica: about
+    /// `limit` bytes, but at least one entry if there is any. Blocks on disk reads.
     pub(crate) fn needed(&self, mut from: u64, upto: u64, limit: usize) -> io::Result<Vec<KeptEntry>> {
         loop {
             let places = self.places_needed(from, upto, limit)?;
@@ -79,17 +79,18 @@ impl GroupLog {
             if !entries.is_empty() {
                 return Ok(entries);
             }
-            // All of these were given free since they were looked up. That says nothing of those behind them.
+            // All of these were freed after the lookup, but later entries may still be live.
             from = last + 1;
         }
     }
 
-    /// Where entries lie that the machine needs, as [`GroupLog::needed`] gives them. By the time that they are read they may lie
-    /// elsewhere, or be free.
+    /// Returns the positions of the entries that [`GroupLog::needed`] returns. They may be moved or freed before they
+    /// are read.
     pub(crate) fn places_needed(&self, from: u64, upto: u64, limit: usize) -> io::Result<Vec<(u64, Position)>> {
         let index = self.index();
         let (first, next) = index.range();
-        // In their order, for whoever asks goes on behind the last: some that the log has may be kept beside it as well.
+        // Keep index order, because the caller resumes after the last entry. An entry in the log may also have a kept
+        // copy.
         let before = index.kept_from(from).take_while(|(entry, _)| *entry < first && *entry <= upto);
         let behind = index.kept_from(from.max(next)).take_while(|(entry, _)| *entry <= upto);
         let logged = (from.max(first)..next.min(upto.saturating_add(1))).filter(|entry| self.needs(*entry));
@@ -105,11 +106,11 @@ impl GroupLog {
         Ok(places)
     }
 
-    /// Records of these entries, without those that were given free since.
+    /// Reads the records at `places`, skipping entries that have been freed since.
     pub(crate) fn read_records(&self, places: Vec<(u64, Position)>) -> io::Result<Vec<KeptEntry>> {
         let mut entries = Vec::with_capacity(places.len());
         for (entry, position) in places {
-            // What freed one that is gone comes after the snapshot, by the log.
+            // If an entry is gone, the command that freed it follows the snapshot in the log.
             entries.extend(self.read_record(entry, position)?.map(|record| (entry, record)));
         }
         Ok(entries)

@@ -1,4 +1,4 @@
-//! Entries in sealed segments are read only to see that they are still as they were written.
+//! Scrubbing: reads the entries in sealed segments to verify that they are intact.
 
 use std::ops::Range;
 
@@ -6,28 +6,29 @@ use ferrymq_journal::{Position, ReadError};
 
 use super::GroupLog;
 
-/// Bytes that are read in one step, but always one entry.
+/// The bytes to read in one step. A step reads at least one entry.
 const STEP_BYTES: u64 = 1 << 20;
-/// What a record counts as at least: a disk reads no less for it.
+/// The minimum size counted for a record, because a disk reads at least this much.
 const LEAST_BYTES: u64 = 4 << 10;
-/// Places of entries that are looked at with the log locked.
+/// The number of entry positions to look up while holding the log's lock.
 const LOOKED_AT_A_TIME: usize = 256;
 
 /// A replica's log, to be scrubbed. Holds no lock and no segment.
 pub struct Scrub {
     log: GroupLog,
-    /// Entries from this one on are behind the last snapshot: the next start reads them, whatever the machine needs.
+    /// The first index after the last snapshot. The next start replays all entries from here, whether the state machine
+    /// needs them or not.
     replayed_from: u64,
 }
 
-/// What came of one step.
+/// The result of one scrubbing step.
 #[derive(Debug)]
 pub struct Scrubbed {
-    /// The entry to go on from.
+    /// The index to resume from.
     pub next: u64,
-    /// Bytes that were asked of the disk.
+    /// The bytes requested from the disk.
     pub bytes: u64,
-    /// What is wrong with the entry to go on from, which is needed: it is damaged, or the disk refuses.
+    /// The error, if the entry at `next` is needed and is corrupt or unreadable.
     pub fault: Option<ReadError>,
 }
 
@@ -36,7 +37,7 @@ impl Scrub {
         Self { log, replayed_from }
     }
 
-    /// All entries that lie in sealed segments are among these; there are none where no entry does.
+    /// Returns an index range that covers all entries in sealed segments. It is empty if there are none.
     #[must_use]
     pub fn entries(&self) -> Range<u64> {
         let current = self.log.journal.current_segment();
@@ -48,8 +49,8 @@ impl Scrub {
         all.map_or(0..0, |(start, end)| start..end)
     }
 
-    /// Reads the first few of these entries, up to one that is needed and is not as it was written. With `ends_node`, damage is
-    /// then told as any read tells it; an error of the disk never is. Blocks.
+    /// Reads the first few of `entries`, and stops at a needed entry that is not intact. With `ends_node`, corruption
+    /// is then reported as for a normal read; a disk error never is. Blocks.
     #[must_use]
     pub fn step(&self, entries: Range<u64>, ends_node: bool) -> Scrubbed {
         let journal = &self.log.journal;
@@ -62,7 +63,7 @@ impl Scrub {
                 continue;
             }
             bytes += position.record_bytes().max(LEAST_BYTES);
-            // Asked after the read: it may have been given free or written again meanwhile, and its segment be gone.
+            // Check after the read: the entry may have been freed or rewritten meanwhile, and its segment deleted.
             let mut fault = journal.read_quietly(position).err().filter(|_| self.is_needed(entry, position));
             if ends_node && matches!(fault, Some(ReadError::Damaged { .. })) {
                 fault = journal.read(position).err();
@@ -74,7 +75,8 @@ impl Scrub {
         Scrubbed { next: entries.end, bytes, fault: None }
     }
 
-    /// Where the first of these entries lie, in their order: one more than is looked at, which is the one to go on from.
+    /// Returns the positions of the first of `entries`, in order. Includes one more than a step examines, as the point
+    /// to resume from.
     fn places(&self, entries: &Range<u64>) -> Vec<(u64, Position)> {
         let index = self.log.index();
         let (first, next) = index.range();
@@ -84,7 +86,7 @@ impl Scrub {
         all.take_while(|(entry, _)| *entry < entries.end).take(LOOKED_AT_A_TIME + 1).collect()
     }
 
-    /// The entry lies there still, and the machine, the archive or the next start needs it.
+    /// Returns whether the entry is still at `position`, and the state machine, the archive or the next start needs it.
     fn is_needed(&self, entry: u64, position: Position) -> bool {
         let lies_there = self.log.index().whole_position(entry) == Some(position);
         lies_there && (entry >= self.replayed_from || self.log.needs(entry))

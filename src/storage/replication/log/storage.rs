@@ -25,34 +25,37 @@ use crate::{
     types::{Entry, LogId, Payload, Types, Vote, log_id},
 };
 
-/// Bytes of entries that are given to a follower, or applied, at a time.
+/// The bytes of entries that are sent to a follower, or applied, at a time.
 const READ_BYTES: usize = 4 << 20;
 
 impl GroupLog {
-    /// Entries from `start` on, before `end`, at most `limit` bytes of them but always one. None where the first is not there:
-    /// whoever asks for it takes what comes for what follows.
+    /// Returns entries in `start..end`: at most `limit` bytes, but at least one entry. Returns none if `start` is
+    /// missing, because the caller assumes that the result begins there.
     ///
-    /// They are of the log as it was at one moment, and may be cut off by the time that they are given. Openraft looks whether
-    /// it still leads after it has read.
+    /// The entries reflect the log at one moment, and may be truncated before this returns. Openraft checks that it
+    /// still leads after reading.
     async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let wanted = self.look_up(start, end, limit);
         if wanted.iter().all(|(_, slot)| slot.cached.is_some()) {
             return self.read_slots(wanted);
         }
-        // Not by the one thread of `reading`: commits can wait for this, and would wait behind snapshots and the archive then.
+        // Avoid the single `reading` thread: commits can depend on this read, and would queue behind snapshots and the
+        // archive.
         let log = self.clone();
         blocking(move || log.read_slots(wanted)).await
     }
 
-    /// Says whether openraft is opening the replica. It looks for members in all of the log behind the snapshot then, and asks for
-    /// 64 entries at once, which can be a gigabyte: of several entries it is given only those that name members.
+    /// Sets whether openraft is opening the replica. It then searches the whole log after the snapshot for membership
+    /// entries, 64 entries at a time, which can be a gigabyte. So reads of several entries return only the membership
+    /// entries meanwhile.
     ///
-    /// None of these is applied: see `read_committed`. What is applied or sent later is read in other ways, and always whole.
+    /// None of these entries is applied: see `read_committed`. Later reads to apply or send entries take other paths
+    /// and are never filtered.
     pub(crate) fn set_opening(&self, is_opening: bool) {
         self.is_opening.store(is_opening, Ordering::Release);
     }
 
-    /// Those of the entries from `start` on, before `end`, that name members. The others are in memory only a few at a time.
+    /// Returns the membership entries in `start..end`. Holds only a few of the other entries in memory at a time.
     async fn read_members(&self, mut start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut members = Vec::new();
         loop {
@@ -78,7 +81,8 @@ impl GroupLog {
         wanted
     }
 
-    /// The entries of these slots, up to the first that is gone. Blocks for those that are not cached.
+    /// Returns the entries of the `wanted` slots, stopping at the first that is gone. Blocks for those that are not
+    /// cached.
     fn read_slots(&self, wanted: Vec<(u64, Slot)>) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(wanted.len());
         for (index, Slot { term, position, cached }) in wanted {
@@ -86,15 +90,15 @@ impl GroupLog {
                 entries.push(Entry { log_id: log_id(term, index), payload });
                 continue;
             }
-            // Where it is gone, it was purged meanwhile, and the log begins later now. What is kept of it may not be whole.
+            // A missing entry was purged meanwhile, so the log starts later now. Its kept copy may be compacted.
             let Some(record) = self.read_logged(log_id(term, index), position)? else { break };
             entries.push(codec::take_entry(index, record).map_err(io::Error::other)?);
         }
         Ok(entries)
     }
 
-    /// The record of an entry that the log had there when it was looked up, and may have elsewhere since; none where it is not in
-    /// the log any more.
+    /// Reads the record of a log entry that was looked up at `position` and may have moved since. Returns `None` if it
+    /// is no longer in the log.
     fn read_logged(&self, entry: LogId, mut position: Position) -> io::Result<Option<Bytes>> {
         loop {
             if let Some(record) = self.read_there(position)? {
@@ -109,9 +113,9 @@ impl GroupLog {
         }
     }
 
-    /// Cuts off what contradicts a state that was installed. That was done when it came, but may not have come to the disk before
-    /// the process was killed, and openraft opens no replica that has both. So with what [`GroupLog::cut_doubtful`] cuts off.
-    /// `needs` tells whether the state needs an entry.
+    /// Truncates the entries that conflict with an installed snapshot. Installing did that already, but a crash may
+    /// have come before it was durable, and openraft does not open a replica that has both. The same goes for the
+    /// entries that [`GroupLog::cut_doubtful`] truncates. `needs` returns whether the snapshot needs an entry.
     pub(crate) fn follow(&self, state: LogId, needs: impl Fn(u64) -> bool) -> io::Result<()> {
         let logged = self.index().slot(state.index).map(|slot| slot.term);
         if logged.is_some_and(|term| term != state.leader_id.term) {
@@ -121,15 +125,16 @@ impl GroupLog {
         if let Some(from) = index.doubtful_after_start(state, needs) {
             self.truncate(&mut index, from)?;
         }
-        // Openraft purges a log that ends before the state only where it does not end in a later term.
+        // Openraft purges a log that ends before the snapshot only if it does not end in a later term.
         let leaves_hole = index.last().is_some_and(|last| last.index < state.index && last > state);
-        // A follower that is told a wrong term cuts off what was committed. That of the state is known.
+        // A follower that is sent a wrong term truncates committed entries. The snapshot's term is certain.
         let is_guessed = index.guessed().is_some_and(|purged| purged.index <= state.index);
         if leaves_hole || is_guessed { self.write_purge(&mut index, state, |_| ()) } else { Ok(()) }
     }
 
-    /// Cuts off what may never have been committed, where the log ends before a state that came in and is on the disk. Openraft
-    /// only purges that, and it would be held for the archive. What the state needs behind `applied` came with it.
+    /// Truncates possibly uncommitted entries if the log ends before a received, durable snapshot. Openraft only purges
+    /// them, so they would be retained for the archive. The entries after `applied` that the snapshot needs arrived
+    /// with it.
     pub(crate) fn cut_doubtful(&self, applied: u64, state: LogId) -> io::Result<()> {
         let mut index = self.index();
         index.in_use()?;
@@ -137,7 +142,7 @@ impl GroupLog {
         doubtful.map_or(Ok(()), |from| self.truncate(&mut index, from))
     }
 
-    /// Cuts off entries from this one on.
+    /// Truncates the log from index `from` onwards.
     fn truncate(&self, index: &mut LogIndex, from: u64) -> io::Result<()> {
         self.on_disk.send_modify(|now| now.cut_from(from));
         let (on_disk, cuts, next) = (self.on_disk.clone(), self.on_disk.borrow().cuts, from.min(index.range().1));
@@ -149,7 +154,7 @@ impl GroupLog {
         Ok(())
     }
 
-    /// The next of the entries that were read, and what it is followed by; where there is none, more are read first.
+    /// Returns the next entry and the stream's next state. Reads more entries first if the buffer is empty.
     async fn next_entry(self, mut applying: Applying) -> io::Result<Option<(Entry, (Self, Applying))>> {
         let Applying { at, end, .. } = applying;
         if at >= end {
@@ -165,14 +170,14 @@ impl GroupLog {
     }
 }
 
-/// Entries that are applied, from this one on.
+/// A cursor over the entries to apply.
 struct Applying {
     at: u64,
     end: u64,
     read: vec::IntoIter<Entry>,
 }
 
-/// The first index of a range, and the first behind it.
+/// Returns the inclusive start and exclusive end of `range`.
 fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -188,8 +193,8 @@ fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl RaftLogReader<Types> for GroupLog {
-    /// What is to be applied, a few entries in memory at a time: after a start that is all behind the last snapshot. An entry that
-    /// is missing is an error, for openraft takes all of the range for applied otherwise.
+    /// Streams the entries to apply, a few in memory at a time: after a restart they are everything since the last
+    /// snapshot. A missing entry is an error, because openraft would otherwise consider the whole range applied.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -205,7 +210,7 @@ impl RaftLogReader<Types> for GroupLog {
     ) -> Result<Vec<Entry>, io::Error> {
         let ((start, end), (first, _)) = (ends(&range), self.index().range());
         let start = start.max(first);
-        // A single one is asked for to learn its term.
+        // Openraft reads a single entry to learn its term.
         if self.is_opening.load(Ordering::Acquire) && end.saturating_sub(start) > 1 {
             return self.read_members(start, end).await;
         }
@@ -233,8 +238,8 @@ impl RaftLogStorage<Types> for GroupLog {
         self.clone()
     }
 
-    /// Never known, so that openraft applies nothing while it opens a replica. It would read that as it looks for members, and pass
-    /// over commands: see [`GroupLog::set_opening`].
+    /// Always returns `None`, so that openraft applies nothing while it opens a replica. It would use the same reads as
+    /// its search for membership entries, and skip commands: see [`GroupLog::set_opening`].
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         Ok(None)
     }

@@ -1,4 +1,4 @@
-//! Promises that are broken on purpose.
+//! Deliberately injected bugs.
 
 use std::{cell::Cell, collections::HashMap, io, path::Path};
 
@@ -11,17 +11,17 @@ use crate::{
     types::{GroupId, Types},
 };
 
-/// Declares the flaws, each with what it is and with its name.
+/// Declares the flaws, each with its description and name.
 macro_rules! flaws {
     ($($(#[$doc:meta])+ $flaw:ident: $name:literal,)+) => {
-        /// A promise that is broken on purpose, to prove that a simulation notices.
+        /// A guarantee that is broken on purpose, to prove that the simulation detects it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Flaw {
             $($(#[$doc])+ $flaw,)+
         }
 
         impl Flaw {
-            /// All of them: each is noticed within the seeds that the tests go through.
+            /// All flaws. Each is detected within the seeds that the tests run.
             pub const ALL: [Self; [$($name),+].len()] = [$(Self::$flaw),+];
 
             /// Its name, for command lines.
@@ -40,43 +40,44 @@ flaws! {
     ConfirmBeforeSync: "confirm-before-sync",
     /// A vote counts as on disk without being written.
     ForgetVote: "forget-vote",
-    /// A leader goes on handing out messages after another one has followed it.
+    /// A deposed leader keeps delivering messages.
     ServeWhenDeposed: "serve-when-deposed",
-    /// One settlement in a while is told as done, and is not.
+    /// An occasional settlement is reported as done but dropped.
     DropSettlement: "drop-settlement",
     /// A snapshot that is damaged counts as one that was never made.
     DamagedSnapshotIsNone: "damaged-snapshot-is-none",
-    /// A broker that starts makes no room for writing who it is.
+    /// A starting broker does not free space to write its identity.
     StartNeedsRoom: "start-needs-room",
-    /// A snapshot is written though the journal does not have the entries on disk that it was made of.
+    /// A snapshot is written before the entries it was built from are durable in the journal.
     StateBeforeEntries: "state-before-entries",
-    /// An entry counts as given free where its segment is gone, though it was written again elsewhere.
+    /// An entry counts as freed if its segment is gone, although it was rewritten elsewhere.
     GoneIsFreed: "gone-is-freed",
-    /// The state that a mirror has is asked whether it needs entries that came in for the next one.
+    /// A replica's old state decides whether the entries received for the next snapshot are needed.
     AskOldState: "ask-old-state",
     /// A change of members that was interrupted between its two steps is not finished.
     JointForEver: "joint-for-ever",
-    /// Entries have no more time to come to a follower than a heartbeat.
+    /// Entries sent to a follower have the same timeout as a heartbeat.
     EntryInAHeartbeat: "entry-in-a-heartbeat",
-    /// The catalogue goes to no more brokers than vote in it.
+    /// The catalogue is replicated only to its voters.
     OnlyVotersAreMembers: "only-voters-are-members",
-    /// What a purge took of consumers goes on using up their room.
+    /// Deliveries that a purge took from consumers still use up their credit.
     PurgeKeepsCredit: "purge-keeps-credit",
-    /// A queue that is to go with its last consumer is deleted a little after that one went, whoever consumes it by then.
+    /// An auto-delete queue is deleted shortly after its last consumer left, even if it has a new one by then.
     DeleteWithoutLooking: "delete-without-looking",
-    /// A queue that is gone is declared by a copy of the catalogue that still has it, and what is published to it is confirmed.
+    /// A stale copy of the catalogue accepts the declaration of a deleted queue, and publishes to that queue are
+    /// confirmed.
     ConfirmIntoDeleted: "confirm-into-deleted",
-    /// Logs are stamped and trimmed by the clock of whoever leads them.
+    /// Logs are stamped and trimmed by their leader's own clock.
     BelieveOwnClock: "believe-own-clock",
-    /// What comes again to a consumer is not marked.
+    /// Redelivered messages are not marked as such.
     NeverMark: "never-mark",
-    /// A queue stays that is to go with its last consumer, where that one went with its broker.
+    /// An auto-delete queue survives if its last consumer disappeared with its broker.
     DesertedStays: "deserted-stays",
-    /// That nobody wants a message is said by a copy of the catalogue that has not caught up.
+    /// A stale copy of the catalogue decides that a message is unroutable.
     UnroutableByOwnCopy: "unroutable-by-own-copy",
     /// A broker that was removed goes on voting in the catalogue.
     RemovedKeepsVote: "removed-keeps-vote",
-    /// What a leader has made for one backup is given for the next one as well.
+    /// A leader reuses its cuts from one backup for the next.
     BackupOfOldCuts: "backup-of-old-cuts",
     /// The home of a transaction forgets its decision before the other shards have finished.
     ForgetDecision: "forget-decision",
@@ -92,31 +93,31 @@ thread_local! {
 }
 
 impl Flaw {
-    /// What runs on this thread has this flaw from now on, or none.
+    /// Sets or clears the flaw for this thread.
     pub fn set(flaw: Option<Self>) {
         FLAW.set(flaw);
     }
 
-    /// What runs on this thread has this flaw.
+    /// Returns whether this flaw is set for this thread.
     #[must_use]
     pub fn is_set(self) -> bool {
         FLAW.get() == Some(self)
     }
 
-    /// What runs on this thread has this flaw, and it shows at this of so many chances.
+    /// Returns true once in every `one_in` calls, if this flaw is set for this thread.
     #[must_use]
     pub fn strikes(self, one_in: u32) -> bool {
         self.is_set() && CHANCES.replace(CHANCES.get().wrapping_add(1)).is_multiple_of(one_in)
     }
 }
 
-/// What is to be told once entries are on disk; told now, where that is the flaw.
+/// The callback for durable entries, unless the flaw has already called it.
 pub(crate) enum Flushed {
     Told,
     ToTell(IOFlushed<Types>),
 }
 
-/// Tells at once that entries are on disk, where that is the flaw.
+/// Reports the entries as durable immediately, if that flaw is set.
 pub(crate) fn confirm_early(flushed: IOFlushed<Types>) -> Flushed {
     if Flaw::ConfirmBeforeSync.is_set() {
         flushed.io_completed(Ok(()));
@@ -133,7 +134,7 @@ impl Flushed {
     }
 }
 
-/// Forgets the groups whose snapshots are damaged, where that is the flaw.
+/// Forgets the groups whose snapshots are damaged, if that flaw is set.
 pub(crate) fn forget_damaged(disk: &dyn Disk, directory: &Path, groups: &mut HashMap<GroupId, LogIndex>) {
     if !Flaw::DamagedSnapshotIsNone.is_set() {
         return;
@@ -142,7 +143,7 @@ pub(crate) fn forget_damaged(disk: &dyn Disk, directory: &Path, groups: &mut Has
     let damaged: Vec<GroupId> = groups.keys().copied().filter(damaged).collect();
     for group in damaged {
         groups.remove(&group);
-        // It was there to be read.
+        // The file exists: it was just read.
         let _ = disk.remove(&directory.join(snapshot::name_of(group)));
     }
 }

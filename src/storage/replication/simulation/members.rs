@@ -1,10 +1,10 @@
-//! Which groups are about to have other voters.
+//! Records which groups are about to change their voters.
 
 use std::cell::RefCell;
 
 use crate::types::{GroupId, NodeId};
 
-/// A group whose voters are about to be replaced by others, which takes two steps: between them a majority of both is needed.
+/// A group whose voters are about to be replaced. That takes two steps, with joint consensus in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChangeOfVoters {
     /// The node that leads it.
@@ -18,12 +18,12 @@ thread_local! {
 }
 
 impl ChangeOfVoters {
-    /// Takes note of it.
+    /// Records this change.
     pub(crate) fn note(self) {
         CHANGES.with_borrow_mut(|changes| changes.push(self));
     }
 
-    /// Those since this was asked last, by what runs on this thread.
+    /// Returns the changes recorded on this thread since the last call.
     #[must_use]
     pub fn take() -> Vec<Self> {
         CHANGES.take()

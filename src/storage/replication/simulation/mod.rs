@@ -1,5 +1,5 @@
-//! What a simulation of whole clusters puts in the place of tokio's tasks and the system's clock. Only with the feature
-//! `simulation`, which no release has.
+//! Replacements for tokio's tasks and the system clock, for simulating whole clusters. Requires the feature
+//! `simulation`, which no release enables.
 //!
 //! | file | what is in it |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Which replicas were opened, and whether they had anything.
+//! Records which replicas were opened, and whether they had any data.
 
 use std::cell::RefCell;
 
@@ -11,7 +11,7 @@ pub struct Opened {
     pub node: NodeId,
     /// Its group.
     pub group: GroupId,
-    /// It had nothing.
+    /// Whether it had no data.
     pub pristine: bool,
 }
 
@@ -20,12 +20,12 @@ thread_local! {
 }
 
 impl Opened {
-    /// Takes note of it.
+    /// Records this opening.
     pub(crate) fn note(self) {
         OPENED.with_borrow_mut(|opened| opened.push(self));
     }
 
-    /// Those since this was asked last, by what runs on this thread.
+    /// Returns the openings recorded on this thread since the last call.
     #[must_use]
     pub fn take() -> Vec<Self> {
         OPENED.take()

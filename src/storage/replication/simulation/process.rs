@@ -1,4 +1,4 @@
-//! A simulated process: tasks that are stopped, killed and told the time together.
+//! A simulated process: tasks that share a clock, and are paused and killed together.
 
 use std::{
     cell::RefCell,
@@ -16,14 +16,14 @@ use tokio::{
 
 /// When simulated time begins: the first of January 2026, in milliseconds since 1970.
 const BEGINNING: u64 = 1_767_225_600_000;
-/// Tasks that have ended are forgotten when so many more have been started.
+/// Finished tasks are pruned after this many more have been spawned.
 const FORGET_AFTER: usize = 256;
 
 thread_local! {
     static CURRENT: RefCell<Option<Process>> = const { RefCell::new(None) };
 }
 
-/// A simulated process. What its tasks start belongs to it as well. Cheap to clone; the same one.
+/// A simulated process. Tasks spawned by its tasks also belong to it. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct Process(Arc<Mutex<State>>);
 
@@ -31,19 +31,19 @@ struct State {
     began: Instant,
     /// How far its clock is off, in milliseconds.
     clock: i64,
-    /// The longest that a read for somebody else takes, and how many there were.
+    /// The maximum duration of a read for another replica or an archive, and the number of such reads.
     slowest_read: Duration,
     reads: u32,
     stopped: bool,
     dead: bool,
-    /// Tasks that were to run while it was stopped.
+    /// The tasks that were woken while it was stopped.
     waiting: Vec<Waker>,
     tasks: Vec<AbortHandle>,
     forget_at: usize,
 }
 
 impl Process {
-    /// A process without tasks. Its clock shows the time since `began`, from the same day on.
+    /// Creates a process without tasks. Its clock shows a fixed start date plus the time since `began`.
     #[must_use]
     pub fn new(began: Instant) -> Self {
         Self(Arc::new(Mutex::new(State {
@@ -65,7 +65,7 @@ impl Process {
         CURRENT.with_borrow(Clone::clone)
     }
 
-    /// Runs a task in it. Once it is dead, no task does anything.
+    /// Spawns a task in this process. No task runs once the process is dead.
     pub fn spawn<F>(&self, future: F) -> JoinHandle<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
@@ -84,7 +84,7 @@ impl Process {
         task
     }
 
-    /// Ends it without a word: none of its tasks runs any more.
+    /// Kills the process abruptly: none of its tasks runs again.
     pub fn kill(&self) {
         let (tasks, waiting) = {
             let mut state = self.state();
@@ -100,7 +100,7 @@ impl Process {
         self.state().stopped = true;
     }
 
-    /// Lets it go on.
+    /// Resumes the process.
     pub fn go_on(&self) {
         let waiting = {
             let mut state = self.state();
@@ -110,17 +110,17 @@ impl Process {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Puts its clock wrong by so many milliseconds.
+    /// Skews its clock by `off_by` milliseconds.
     pub fn set_clock(&self, off_by: i64) {
         self.state().clock = off_by;
     }
 
-    /// What it reads for other replicas or an archive takes up to so long, from now on.
+    /// Makes its reads for other replicas or an archive take up to `slowest`.
     pub fn read_slowly(&self, slowest: Duration) {
         self.state().slowest_read = slowest;
     }
 
-    /// Waits for as long as the next of these reads takes: all else goes on meanwhile.
+    /// Sleeps for the duration of the next such read, while other tasks keep running.
     pub(crate) async fn until_read(&self) {
         let takes = {
             let mut state = self.state();
@@ -210,7 +210,7 @@ impl<F: Future> Future for Bound<F> {
 
 impl<F> Drop for Bound<F> {
     fn drop(&mut self) {
-        // What is started by what is dropped belongs to the process as well.
+        // Tasks spawned during the drop also belong to the process.
         let _entered = Entered::enter(&self.process);
         self.future = None;
     }
