@@ -1,4 +1,4 @@
-//! The node as the admin port: its own words, in those of the admin API.
+//! Implements the admin port for a node: converts between the node's types and those of the admin API.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{backups, certificates::Certificates, disk, users};
 pub(crate) struct Port {
     pub(crate) node: Node,
     pub(crate) ordinal: u32,
-    /// Where its data is.
+    /// The node's data directory.
     pub(crate) directory: PathBuf,
     pub(crate) certificates: Certificates,
 }

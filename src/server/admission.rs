@@ -1,4 +1,4 @@
-//! Who is let in: places for clients, on all listeners together, and what is said to those for whom there is none.
+//! Connection admission: permits for clients, shared by all listeners, and the refusal of clients that get none.
 
 use std::{
     io,
@@ -22,28 +22,30 @@ use tokio::{
 
 use crate::descriptors::Descriptors;
 
-/// Connections at a time. One address may have half of them, so that no client can keep all others out.
+/// The limits on concurrent connections. One address may use half of the total, so that no client can lock all others
+/// out.
 const PLACES: MostPlaces =
     MostPlaces { all: 20_000, of_one_address: 10_000, of_strangers: 2_000, patience: Duration::from_secs(2) };
-/// Clients that are told at a time that there is no place for them; others are let go without a word.
+/// How many refused clients are sent the reason at a time. Further ones are disconnected silently.
 const TOLD_AT_A_TIME: usize = 64;
-/// What a stranger can have a broker keep by stopping in the middle of a TLS handshake, about. No budget counts that.
+/// Roughly the memory that an unauthenticated client can tie up by stalling in a TLS handshake. No budget counts it.
 const HANDSHAKE_BYTES: u64 = 72 << 10;
-/// What it can have the system keep, by sending what is not read: the buffer that Linux begins with (`net.ipv4.tcp_rmem`).
+/// The kernel memory that such a client can tie up with unread data: Linux's initial receive buffer
+/// (`net.ipv4.tcp_rmem`).
 const UNREAD_BYTES: u64 = 128 << 10;
-/// The part of a broker's memory that strangers can have so: one of so many.
+/// Unauthenticated clients may tie up the broker's memory divided by this number.
 const FOR_STRANGERS: u64 = 4;
-/// Places for strangers, however little memory there is.
+/// The minimum number of permits for unauthenticated clients, however little memory there is.
 const LEAST_STRANGERS: usize = 64;
 
-/// The places of a broker that may use so many bytes of memory.
+/// Returns the connection limits of a broker that may use `memory` bytes.
 pub(crate) fn places(memory: u64, has_tls: bool) -> MostPlaces {
     let each = if has_tls { UNREAD_BYTES + HANDSHAKE_BYTES } else { UNREAD_BYTES };
     let strangers = usize::try_from(memory / FOR_STRANGERS / each).unwrap_or(usize::MAX);
     MostPlaces { of_strangers: strangers.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
 }
 
-/// Lets clients in.
+/// Admits or refuses client connections.
 pub(crate) struct Admission {
     places: Places,
     descriptors: Descriptors,
@@ -57,12 +59,12 @@ impl Admission {
         Self { places: Places::new(places), descriptors, complaints: Complaints::default(), told }
     }
 
-    /// Waits until one more may be accepted.
+    /// Waits until another connection may be accepted.
     pub(crate) async fn until_welcome(&self) {
         self.places.until_welcome().await;
     }
 
-    /// What is to be served to a client that was accepted; `None` where it is to be let go without a word.
+    /// Decides how to serve an accepted connection. Returns `None` if it should be closed silently.
     pub(crate) fn admit<B>(&self, socket: &TcpStream, address: SocketAddr, broker: B) -> Option<Admitted<B>> {
         let is_room = self.descriptors.have_room_for(socket);
         match self.places.take(address.ip(), is_room) {
@@ -82,8 +84,9 @@ impl Admission {
         }
     }
 
-    /// The socket with which a client is served; `None` where it is closed, as it would keep a descriptor that is not for clients.
-    /// To be awaited before the next one is accepted. Those that are only told that there is no place are few, and soon gone.
+    /// Returns the socket to serve a client with, or `None` if it was closed because it would occupy a reserved
+    /// descriptor. Await this before accepting the next connection. Refused clients are exempt: they are few and soon
+    /// gone.
     pub(crate) async fn seat<B>(&self, admitted: &Admitted<B>, socket: TcpStream) -> Option<TcpStream> {
         if admitted.is_turned_away() {
             return Some(socket);
@@ -91,12 +94,12 @@ impl Admission {
         self.descriptors.move_into_room(socket).await.inspect_err(|error| self.not_accepted(error)).ok()
     }
 
-    /// No client could be accepted.
+    /// Logs that accepting a connection failed.
     pub(crate) fn not_accepted(&self, error: &io::Error) {
         self.complaints.tell(&format!("clients cannot be accepted: {error}"));
     }
 
-    /// Serves a client until it is done, or until another one needs its place.
+    /// Serves a client until it is done, or until another client needs its permit.
     pub(crate) async fn serve(&self, lost: Option<Lost>, served: impl Future<Output = ()>) {
         let Some(lost) = lost else { return served.await };
         if unless_lost(lost, served).await.is_none() {
@@ -115,13 +118,13 @@ pub(crate) struct Admitted<B> {
 }
 
 impl<B> Admitted<B> {
-    /// Whether it is served only to be told that there is no place.
+    /// Whether the client got no permit, and is served only to receive the refusal.
     pub(crate) fn is_turned_away(&self) -> bool {
         self.lost.is_none()
     }
 }
 
-/// The broker as one client has it: whoever logs in keeps its place, and where there is none, nobody can.
+/// Wraps the broker for one client. A client that logs in keeps its permit; one without a permit cannot log in.
 #[derive(Clone)]
 pub(crate) struct Door<B> {
     broker: B,
@@ -134,22 +137,22 @@ impl<B> Door<B> {
         Self { broker, entry, has_logged_in: Arc::default() }
     }
 
-    /// Becomes true when its password was right.
+    /// Returns a flag that is set once the client has authenticated.
     pub(crate) fn has_logged_in(&self) -> Arc<AtomicBool> {
         self.has_logged_in.clone()
     }
 
-    /// Holds its place for longer than the door is there.
+    /// Returns a handle that holds the client's permit after the `Door` is dropped.
     pub(crate) fn entry(&self) -> Entry {
         self.entry.clone()
     }
 }
 
-/// The place of a client, or that it has none.
+/// A client's permit, or its refusal.
 #[derive(Clone)]
 pub(crate) enum Entry {
     Open(Arc<Place>),
-    /// Why; with the turn to be told so, which is held until then.
+    /// The reason for the refusal, and one of the slots for sending refusals, held until this one is sent.
     Closed {
         why: NoPlace,
         _turn: Arc<OwnedSemaphorePermit>,

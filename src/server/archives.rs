@@ -11,11 +11,11 @@ use ferrymq_archive::{Archive, Destination, DestinationError, Key, KeyError, Pla
 use ferrymq_broker::{ArchiveOpener, Archiving};
 use tokio::{task::spawn_blocking, time::sleep};
 
-/// The share of the disk that waits for the archive at most, where the configuration says nothing: one in so many bytes.
+/// By default, unarchived data may take at most the disk's size divided by this number.
 const HELD_SHARE: u64 = 4;
-/// Where the disk cannot be asked.
+/// The limit on unarchived bytes if the disk's size is unknown.
 const HELD_BYTES: u64 = 1 << 30;
-/// How often it is looked at whether the disk has grown.
+/// How often to check whether the disk has grown.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// An archive cannot be opened.
@@ -33,14 +33,14 @@ pub enum ArchiveOpenError {
     /// Of a pair of secrets, one is missing.
     #[error("{directory} has one of the files {first} and {second}, and not the other")]
     Half {
-        /// Where they are.
+        /// The directory of the secrets.
         directory: PathBuf,
-        /// One.
+        /// The first file name.
         first: &'static str,
-        /// The other.
+        /// The second file name.
         second: &'static str,
     },
-    /// What is written is to be encrypted, and there is no key.
+    /// Encryption is configured, but there is no key.
     #[error("there is no file encryption-key in {directory}, with which objects are to be encrypted")]
     NoKey {
         /// Where it should be.
@@ -55,12 +55,12 @@ pub enum ArchiveOpenError {
         #[source]
         source: KeyError,
     },
-    /// What says where it is makes no sense.
+    /// The destination's settings are invalid.
     #[error(transparent)]
     Destination(#[from] DestinationError),
 }
 
-/// Opens an archive; nothing is asked of the destination.
+/// Opens an archive without contacting the destination.
 ///
 /// # Errors
 ///
@@ -86,18 +86,18 @@ pub fn open_archive(configuration: &ArchiveConfiguration) -> Result<Archive, Arc
     Ok(Archive::new(Destination::open(place)?, &configuration.folder, secrets.key(configuration.encrypted)?))
 }
 
-/// Opens an archive whenever it is needed, with what the files say then.
+/// Returns an opener that opens the archive on demand, and rereads the secret files each time.
 pub(crate) fn opener(configuration: &ArchiveConfiguration) -> ArchiveOpener {
     let configuration = configuration.clone();
     ArchiveOpener::new(move || open_archive(&configuration).map_err(|error| sentence(&error)))
 }
 
-/// An error and what it came from.
+/// Formats an error with its chain of causes.
 fn sentence(error: &dyn std::error::Error) -> String {
     std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-/// Where a broker archives.
+/// Builds a broker's archiving settings.
 pub(crate) fn archiving(configuration: &ArchiveConfiguration, cluster: &str, disk_bytes: Option<u64>) -> Archiving {
     let share = disk_bytes.map_or(HELD_BYTES, |bytes| bytes / HELD_SHARE);
     Archiving {
@@ -108,8 +108,8 @@ pub(crate) fn archiving(configuration: &ArchiveConfiguration, cluster: &str, dis
     }
 }
 
-/// Tells `allow` again and again how many bytes may wait for the archive, as a volume grows while its broker runs. `disk_bytes`
-/// may block. Never returns.
+/// Periodically calls `allow` with the limit on unarchived bytes, because a volume can grow while its broker runs.
+/// `disk_bytes` may block. Never returns.
 pub(crate) async fn follow_growth(disk_bytes: impl Fn() -> Option<u64> + Clone + Send + 'static, allow: impl Fn(u64)) {
     loop {
         sleep(LOOK_EVERY).await;
@@ -154,7 +154,8 @@ impl Secrets<'_> {
             let directory = self.0.map(Path::to_owned).unwrap_or_default();
             return if encrypted { Err(ArchiveOpenError::NoKey { directory }) } else { Ok(None) };
         };
-        // An editor or `echo` ends a text with a newline, which is no part of the key. Of other bytes each one counts.
+        // An editor or `echo` ends text with a newline, which is not part of the key. In a binary key every byte
+        // counts.
         let secret = std::str::from_utf8(&bytes).map_or(bytes.as_slice(), |text| text.trim().as_bytes());
         let key = Key::new(secret).map_err(|source| {
             let path = self.0.map(|directory| directory.join(NAME)).unwrap_or_default();

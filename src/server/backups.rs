@@ -1,4 +1,4 @@
-//! Backups and what is restored, in the words of the admin API.
+//! Converts backups and restores between the node's types and those of the admin API.
 
 use ferrymq_admin_api::{AdminError, ArchiveView, BackupState, BackupView, Reason, RestorationView, RestoreOrder};
 use ferrymq_broker::{self as broker, RestoreTarget};
@@ -53,7 +53,7 @@ pub(crate) fn order_of(order: RestoreOrder) -> Result<broker::RestoreOrder, Admi
     Ok(broker::RestoreOrder { target, allow_partial: order.allow_partial })
 }
 
-/// A name of a backup is part of the name of an object.
+/// Validates a backup's name, which becomes part of an object name.
 pub(crate) fn checked(name: String) -> Result<String, AdminError> {
     if ferrymq_archive::Backup::is_name(&name) {
         return Ok(name);

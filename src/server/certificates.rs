@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::StartError;
 
-/// The certificates of a broker. Cheap to clone; the same ones.
+/// The certificates of a broker. Cheap to clone; clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates {
     cluster: Option<(Arc<Reloaded<ClusterSide>>, ServerName<'static>)>,
@@ -17,8 +17,9 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// Loads them. Without the cluster's own a broker does not start. It does without one for clients: what it holds for
-    /// others is worth more than a listener, which refuses its clients until there is a certificate.
+    /// Loads the certificates. A broker cannot start without the cluster's internal certificate. It does start without
+    /// one for clients, because the data it holds for others matters more than a listener. That listener refuses
+    /// clients until it has a certificate.
     pub(crate) fn open(configuration: &Configuration) -> Result<Self, StartError> {
         let cluster = match &configuration.internal_tls {
             None => None,
@@ -36,17 +37,17 @@ impl Certificates {
         Ok(Self { cluster, clients: clients.collect() })
     }
 
-    /// Those of links and of the admin API, and the name that they are for.
+    /// Returns the TLS config for peer links and the admin API, and the name that its certificate is for.
     pub(crate) fn cluster(&self) -> Option<(Arc<Reloaded<ClusterSide>>, ServerName<'static>)> {
         self.cluster.clone()
     }
 
-    /// Those of a listener; none where it speaks no TLS.
+    /// Returns the TLS config of `listener`, or `None` if it does not use TLS.
     pub(crate) fn of(&self, listener: &Listener) -> Option<Arc<Reloaded<ClientSide>>> {
         self.clients.get(listener.tls.as_ref()?).cloned()
     }
 
-    /// Looks at the files until what is given is dropped.
+    /// Watches the certificate files until the returned tasks are dropped.
     pub(crate) fn keep_up(&self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if let Some((side, _)) = &self.cluster {
@@ -58,7 +59,7 @@ impl Certificates {
         tasks
     }
 
-    /// What people are told of them.
+    /// Describes the certificates for the admin API.
     pub(crate) fn views(&self) -> Vec<CertificateView> {
         let cluster = self.cluster.iter().map(|(side, _)| view(side, CertificatePurpose::Cluster));
         let clients = self.clients.values().map(|side| view(side, CertificatePurpose::Clients));

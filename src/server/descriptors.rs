@@ -1,5 +1,5 @@
-//! Descriptors: the files and sockets that a process may have open at a time. Without one a snapshot cannot be written, and
-//! a broker cannot go on; so clients are turned away before that hurts.
+//! Budgets file descriptors. Without a free one a broker cannot write a snapshot and cannot continue, so clients are
+//! refused before they run out.
 
 use std::{
     io,
@@ -10,11 +10,12 @@ use std::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{net::TcpStream, time::sleep};
 
-/// What is kept for the journal, for snapshots, links, the admin API and the metrics: a quarter, within these bounds.
+/// The descriptors reserved for the journal, snapshots, peer links, the admin API and metrics: a quarter of the limit,
+/// within these bounds.
 const LEAST_KEPT: u64 = 512;
 const MOST_KEPT: u64 = 4096;
 
-/// How often it is looked whether a connection that has lost its place is closed, and how many times.
+/// The interval and number of checks for whether an evicted connection has closed.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 const LOOKS: usize = 100;
 
@@ -25,7 +26,7 @@ pub(crate) struct Descriptors {
 }
 
 impl Descriptors {
-    /// Lets this process have as many as it may. Containers are often started with 1,024, and allowed many more.
+    /// Raises the limit on open files to the hard limit. Containers often start with 1,024 but are allowed many more.
     pub(crate) fn raise() -> Self {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let mut limit = current;
@@ -44,18 +45,19 @@ impl Descriptors {
         Self { for_clients: limit - (limit / 4).clamp(LEAST_KEPT, MOST_KEPT).min(limit / 2) }
     }
 
-    /// Whether there is room for this socket of a client. A new descriptor gets the lowest number that is free, so this one
-    /// says how many are in use, whatever for.
+    /// Whether a client's `socket` fits in the budget. A new descriptor gets the lowest free number, so its number
+    /// tells how many are in use for any purpose.
     pub(crate) fn have_room_for(self, socket: &impl AsRawFd) -> bool {
         self.have_room_at(socket.as_raw_fd())
     }
 
-    /// The socket of a client that has got a place, with a descriptor that is not kept. One that came when there was no room has
-    /// the place of a stranger, and takes that one's descriptor too: else the next one would take that for free room.
+    /// Moves an admitted client's socket to a descriptor that is not reserved. A client that arrived when there was no
+    /// room has evicted an unauthenticated one, and takes its descriptor too. Otherwise the next client would mistake
+    /// that descriptor for free room.
     ///
     /// # Errors
     ///
-    /// None became free in time, as where a file got it; the socket is closed.
+    /// No descriptor became free in time, for example because a file took it. The socket is closed.
     pub(crate) async fn move_into_room(self, socket: TcpStream) -> io::Result<TcpStream> {
         if self.have_room_for(&socket) {
             return Ok(socket);

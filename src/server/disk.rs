@@ -4,8 +4,8 @@ use std::path::Path;
 
 use ferrymq_admin_api::DiskUse;
 
-/// What is used of the file system that a directory is in, as `df` counts it: what only root may still take is not there
-/// for a broker. None where that cannot be found out.
+/// Returns the usage of the file system that contains `directory`, as `df` counts it: space reserved for root is not
+/// available to a broker. `None` if it cannot be determined.
 pub(crate) fn used(directory: &Path) -> Option<DiskUse> {
     let found = rustix::fs::statvfs(directory).ok()?;
     let used = found.f_blocks.saturating_sub(found.f_bfree).saturating_mul(found.f_frsize);

@@ -1,22 +1,24 @@
-//! Finds a disk that hangs. Its broker would go on leading by the disks of the others, keep in memory all that it cannot write,
-//! and in the end hold back the publishers of the whole cluster. Where only a read hangs, its heartbeats go on, and nobody does
-//! in its place what waits for that read.
+//! Detects a hanging disk. Its broker would keep leading on the strength of the other replicas' disks, buffer all that
+//! it cannot write, and finally block the publishers of the whole cluster. If only a read hangs, heartbeats continue,
+//! so no other broker takes over the work that waits for it.
 
 use std::time::Duration;
 
 use ferrymq_journal::DiskWait;
 
 const LOOK: Duration = Duration::from_secs(1);
-/// For so many looks one write or sync may last. A full disk answers at once, and a slow one goes on to the next.
+/// The number of checks that one write or sync may last. A full disk answers at once, and a slow one moves on to the
+/// next call.
 const LOOKS_AT_A_CALL: u32 = 30;
-/// For so many the next segment may be waited for, which is as much as eight of the largest writes.
+/// The number of checks that a wait for the next segment may last. A segment equals eight of the largest writes.
 const LOOKS_AT_A_SEGMENT: u32 = 8 * LOOKS_AT_A_CALL;
-/// For so many one read may last. Little memory fills meanwhile, and the kernel may try a bad place for minutes before it
-/// answers with an error. But well below the 45 minutes after which the Raft library may stay stuck though the read ends.
+/// The number of checks that one read may last. Little memory fills up meanwhile, and the kernel may retry a bad sector
+/// for minutes before it returns an error. But this is well below the 45 minutes after which the Raft library may stay
+/// stuck even if the read completes.
 const LOOKS_AT_A_READ: u32 = 600;
 
-/// Tells `end` why, once the disk hangs. That is a task of its own: who closes the journal waits for the disk, and does nothing
-/// else meanwhile.
+/// Calls `end` with the reason once the disk hangs. Runs as a separate task, because the task that closes the journal
+/// blocks on the disk.
 pub(crate) fn watch_disk(
     present: impl Fn() -> Option<DiskWait> + Send + 'static,
     oldest_read: impl Fn() -> Option<u64> + Send + 'static,
@@ -40,9 +42,9 @@ async fn until_it_hangs(present: impl Fn() -> Option<DiskWait>) -> u32 {
     until_it_lasts(present, most).await
 }
 
-/// Returns once one wait was seen for the `most` looks that it may last, with their number.
+/// Waits until the same disk wait has lasted for `most` checks. Returns the number of checks.
 ///
-/// Looks are counted, and not the time: a process that was itself stopped, or whose machine was, has missed them.
+/// Counts checks instead of time, so that a suspension of the process or its machine does not count.
 async fn until_it_lasts<W: Copy + PartialEq>(present: impl Fn() -> Option<W>, most: impl Fn(W) -> u32) -> u32 {
     let (mut before, mut looks) = (None, 0);
     loop {

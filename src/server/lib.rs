@@ -1,4 +1,4 @@
-//! A broker as a process has it: configuration, listeners, wiring, shutdown.
+//! The broker process: configuration, listeners, wiring, shutdown.
 //!
 //! ```text
 //!   Configuration ──> start ──> Node (broker)

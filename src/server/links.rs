@@ -13,9 +13,10 @@ use tokio::{
     task::JoinSet,
 };
 
-/// How long the other side may take for its handshake, and this one to take the link after that.
+/// How long the peer may take for its handshake, and this node to pick up the link afterwards.
 const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Handshakes at a time, and from one address. Whoever comes then takes the place of another: strangers keep no broker out.
+/// The limits on concurrent handshakes, in total and per address. Beyond them a new connection evicts another, so that
+/// unauthenticated connections cannot lock a broker out.
 const PLACES: MostPlaces =
     MostPlaces { all: 64, of_one_address: 32, of_strangers: 64, patience: Duration::from_millis(100) };
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -23,7 +24,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Dials links over TLS.
 pub(crate) struct SecureNetwork {
     pub(crate) side: Arc<Reloaded<ClusterSide>>,
-    /// What the other broker's certificate must be for.
+    /// The name that the peer's certificate must have.
     pub(crate) name: ServerName<'static>,
     pub(crate) complaints: Arc<Complaints>,
 }
@@ -74,7 +75,7 @@ impl Listener for SecureListener {
         Box::pin(async move {
             match self.accepted.recv().await {
                 Some(accepted) => Ok(accepted),
-                // Whoever accepts goes on until this is dropped.
+                // The accept task runs until this listener is dropped.
                 None => std::future::pending().await,
             }
         })
@@ -111,7 +112,8 @@ async fn accept_all(
                             .unwrap_or_else(|| Err(io::Error::other("another one needed its place").into()));
                         drop(place);
                         match accepted {
-                            // Nobody takes it while the journal is opened, and the other side dials again and again.
+                            // Time out, because nothing picks up links while the journal is being opened, and the peer
+                            // keeps redialling.
                             Ok(stream) => drop(sender.send_timeout((stream, address.to_string()), HANDSHAKE).await),
                             Err(error) => {
                                 complaints.tell(&format!("a link from {} was refused: {error}", address.ip()));

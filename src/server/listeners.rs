@@ -29,25 +29,25 @@ use crate::{
     wary::Wary,
 };
 
-/// How long clients may take to let go when the broker stops.
+/// How long clients may take to disconnect when the broker stops.
 const FAREWELL: Duration = Duration::from_secs(3);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long nothing may be heard from the other end before the system asks whether it is there; how often it asks then, and
-/// after how many silent answers the connection is broken. For clients that want no heartbeats.
+/// TCP keepalive, for clients that disable heartbeats: the idle time before the first probe, the interval between
+/// probes, and the number of unanswered probes that break the connection.
 const IDLE: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_secs(15);
 const ASKED: u32 = 4;
 
-/// What a listener needs that speaks TLS.
+/// The TLS settings of a listener.
 #[derive(Clone)]
 pub(crate) struct Secured {
-    /// Its name.
+    /// The listener's name.
     pub(crate) listener: String,
     pub(crate) certificate: Arc<Reloaded<ClientSide>>,
 }
 
-/// The connections of a listener, counted.
+/// The connection counters of a listener.
 #[derive(Debug, Default)]
 pub(crate) struct ListenerCounts {
     pub(crate) name: String,
@@ -77,7 +77,7 @@ impl ListenerCounts {
     }
 }
 
-/// What the clients of all listeners are served with.
+/// State shared by the clients of all listeners.
 #[derive(Clone)]
 pub(crate) struct Clients<B> {
     pub(crate) broker: B,
@@ -97,7 +97,7 @@ pub(crate) async fn amqp<B: Broker>(
     loop {
         counts.open.store(connections.len() as u64, Ordering::Relaxed);
         tokio::select! {
-            // The sender goes only when all is over.
+            // The sender is dropped only at the end of shutdown.
             () = async { let _ = stop.wait_for(|stop| *stop).await; } => break,
             Some(_) = connections.join_next() => {}
             accepted = async {
@@ -109,7 +109,7 @@ pub(crate) async fn amqp<B: Broker>(
                         tracing::debug!(%address, %error, "a connection was gone at once");
                         continue;
                     }
-                    // Who comes by IPv4 is named so, whatever the socket makes of it.
+                    // Report an IPv4 client by its IPv4 address, even if the socket maps it to IPv6.
                     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                     let admitted = clients.admission.admit(&socket, address, clients.broker.clone());
                     let counter = match &admitted {
@@ -123,7 +123,7 @@ pub(crate) async fn amqp<B: Broker>(
                         connections.spawn(serve(admitted, tls.clone(), socket, address, clients.clone()));
                     }
                 }
-                // Out of descriptors, say: others may end meanwhile.
+                // For example, out of descriptors. Other connections may close during the pause.
                 Err(error) => {
                     clients.admission.not_accepted(&error);
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -138,7 +138,7 @@ pub(crate) async fn amqp<B: Broker>(
     }
 }
 
-/// Finds out when the other end is gone without a word.
+/// Enables TCP keepalive, to detect a client that has vanished silently.
 fn prepare(socket: &TcpStream) -> io::Result<()> {
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, IDLE)?;
@@ -148,7 +148,7 @@ fn prepare(socket: &TcpStream) -> io::Result<()> {
 
 /// Whether the other end has gone, though there may be something left to read.
 fn has_gone(socket: &Lent) -> bool {
-    // Nobody is to be woken: it is only looked at what is known.
+    // Use a no-op waker: this only checks the known readiness.
     let mut now = Context::from_waker(Waker::noop());
     let ready = pin!(socket.socket().ready(Interest::READABLE)).poll(&mut now);
     matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
@@ -165,10 +165,10 @@ async fn serve<B: Broker>(
     let Admitted { door, lost } = admitted;
     let (accepted, socket) = Accepted::new(socket);
     let socket = Wary::new(socket, door.has_logged_in());
-    // The place is held for as long as the system keeps something for this client.
+    // Hold the permit for as long as the kernel still buffers data for this client.
     let _entry = door.entry();
-    // In a box each: it has room for all that a client may ask for, which every layer around it would have once more, and so
-    // would clients without TLS for what that takes. Thousands are idle.
+    // Box each future. It is large enough for every client request, and each enclosing layer would duplicate that size;
+    // clients without TLS would also pay for the TLS state. Thousands of connections are idle.
     let served = async {
         match tls {
             None => {
@@ -190,7 +190,7 @@ async fn serve<B: Broker>(
     accepted.close();
 }
 
-/// Serves one client over TLS. Its handshake has as much time as that of AMQP after it.
+/// Serves one client over TLS. The TLS handshake has the same timeout as the AMQP handshake that follows.
 async fn secured<B: Broker>(
     tls: Secured,
     door: Door<B>,
@@ -210,7 +210,7 @@ async fn secured<B: Broker>(
     };
     let mut stop = told.clone();
     let accepted = tokio::select! {
-        // The sender goes only when all is over.
+        // The sender is dropped only at the end of shutdown.
         () = async { let _ = stop.wait_for(|stop| *stop).await; } => return,
         accepted = ferrymq_tls::accept(&side.acceptor, socket, settings.handshake_timeout) => accepted,
     };

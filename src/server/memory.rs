@@ -1,18 +1,19 @@
-//! How much memory a broker takes, and may take.
+//! A broker's memory usage and limits.
 
 use std::{env, fs, num::NonZeroUsize, thread::available_parallelism};
 
 use ferrymq_admin_api::Configuration;
 
-/// The share of what there is that a broker may take before publishers wait: the rest is for what is under way by then.
+/// The share of available memory that a broker may use before publishers are blocked. The rest is for data in flight at
+/// that point.
 const SHARE: f64 = 0.6;
-/// Where nothing can be found out.
+/// The memory assumed to be available if it cannot be determined.
 const UNKNOWN: u64 = 1 << 30;
-/// A broker has one thread that serves for so many bytes of its high-water mark.
+/// A broker gets one worker thread per this many bytes of its high-water mark.
 const BYTES_FOR_A_WORKER: u64 = 128 << 20;
 
-/// Bytes of memory that this process takes (resident); 0 where that cannot be found out. Pages of files, such as the program
-/// itself, do not count: the system takes them back before it kills anybody.
+/// Returns the resident memory of this process in bytes, or 0 if unknown. File-backed pages, such as the executable, do
+/// not count: the kernel reclaims them before it kills a process.
 pub(crate) fn used() -> u64 {
     // Some kernels for ARM have pages of 16 or 64 KiB.
     let page_bytes = rustix::param::page_size() as u64;
@@ -29,14 +30,15 @@ pub(crate) fn high_water(configuration: &Configuration) -> u64 {
     high_water_within(configuration.memory_high_water_bytes, available())
 }
 
-/// A mark that the broker would be killed before it reaches is as none: a `LimitRange` may give a limit that the spec does not show.
+/// Ignores a mark that the broker would be killed before reaching: a `LimitRange` may impose a limit that the spec does
+/// not show.
 fn high_water_within(asked: Option<u64>, available: Option<u64>) -> u64 {
     let reachable = asked.filter(|asked| available.is_none_or(|available| *asked < available));
     reachable.unwrap_or_else(|| share_of(available.unwrap_or(UNKNOWN)))
 }
 
-/// How many threads are to serve in a broker: one for each core, or as many as `TOKIO_WORKER_THREADS` says; but beyond two, only
-/// one for each 128 MiB of its high-water mark. The allocator keeps memory for each, which one that sleeps does not give back:
+/// Returns the number of worker threads: one per core, or `TOKIO_WORKER_THREADS`; but beyond two, only one per 128 MiB
+/// of the high-water mark. The allocator keeps memory for each thread, and a sleeping thread does not release it:
 /// docs/decisions/0026-freed-memory.md.
 #[must_use]
 pub fn worker_threads(configuration: &Configuration) -> usize {

@@ -42,7 +42,7 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    /// Its configuration makes no sense.
+    /// Its configuration is invalid.
     #[error("the configuration {path} is not right")]
     Configuration {
         /// The file.
@@ -72,10 +72,10 @@ pub enum StartError {
     /// The certificate of links and of the admin API cannot be used.
     #[error("the certificate of this broker within its cluster cannot be used")]
     Certificate(#[source] ferrymq_tls::LoadError),
-    /// The name that certificates of the cluster are for is none.
+    /// The name for the cluster's certificates is not a valid host name.
     #[error("internalTls.name is '{name}' in the configuration, which is no name of a host")]
     InternalName {
-        /// What it is.
+        /// The configured name.
         name: String,
     },
     /// An address is taken, or not this machine's.
@@ -83,13 +83,13 @@ pub enum StartError {
     Listen {
         /// The address.
         address: String,
-        /// What for.
+        /// What the address was to serve.
         purpose: String,
         /// Why.
         #[source]
         source: io::Error,
     },
-    /// The node itself.
+    /// The node failed to start.
     #[error("the broker's data cannot be opened")]
     Node(#[from] ferrymq_broker::StartError),
 }
@@ -98,13 +98,13 @@ pub enum StartError {
 ///
 /// # Errors
 ///
-/// [`StartError`]: the file is not there, or something in it is not right.
+/// [`StartError`]: the file is missing or invalid.
 pub fn read_configuration(path: &Path) -> Result<Configuration, StartError> {
     let bytes = fs::read(path).map_err(|source| StartError::ConfigurationFile { path: path.to_owned(), source })?;
     serde_json::from_slice(&bytes).map_err(|source| StartError::Configuration { path: path.to_owned(), source })
 }
 
-/// A broker that runs.
+/// A running broker.
 pub struct Running {
     node: Node,
     disk: WatchedDisk,
@@ -114,11 +114,12 @@ pub struct Running {
     memory_high_water: u64,
     stop: watch::Sender<bool>,
     tasks: JoinSet<()>,
-    /// Looks at the files of certificates until the broker is gone.
+    /// Watches the certificate files until the broker is dropped.
     _files: JoinSet<()>,
 }
 
-/// Starts a broker: when this returns it listens; it serves clients when it has found its cluster, or was put into one.
+/// Starts a broker. It is listening when this returns, and serves clients once it has found its cluster or was added to
+/// one.
 ///
 /// # Errors
 ///
@@ -265,7 +266,7 @@ async fn open_and_listen(
 
 /// Returns when the broker is told to stop.
 async fn told_to(mut stop: watch::Receiver<bool>) {
-    // The sender is dropped only when all is over.
+    // The sender is dropped only at the end of shutdown.
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
@@ -278,13 +279,13 @@ async fn listen(address: &str, purpose: &str) -> Result<TcpListener, StartError>
 }
 
 impl Running {
-    /// Where the admin API is.
+    /// Returns the address of the admin API.
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
         self.admin
     }
 
-    /// Where the metrics are, where they are served.
+    /// Returns the address of the metrics, if they are served.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics
@@ -296,15 +297,15 @@ impl Running {
         &self.clients
     }
 
-    /// Whether freed memory is to go back to the system at once: the process takes more than two thirds of that at which
-    /// publishers wait, or its cluster is not formed yet. What it hashes the first password with would be used again for
-    /// the room that shards set aside, and stay resident.
+    /// Whether freed memory should be returned to the system at once: the process uses more than two thirds of its
+    /// high-water mark, or its cluster is not formed yet. The memory for hashing the first password would otherwise be
+    /// reused for what shards preallocate, and stay resident.
     #[must_use]
     pub fn is_thrifty(&self) -> bool {
         self.node.was_formed() != Some(true) || memory::used() > self.memory_high_water / 3 * 2
     }
 
-    /// Waits until the broker cannot go on, and says why.
+    /// Waits for a fatal failure of the broker, and returns the reason.
     pub async fn failed(&self) -> String {
         let mut failure = self.node.failure();
         match failure.wait_for(Option::is_some).await {
@@ -313,19 +314,20 @@ impl Running {
         }
     }
 
-    /// Tells `end` why, once the broker's disk hangs; also while the broker stops, and as long as the runtime runs. The process must
-    /// end then without stopping or dropping the broker, or its runtime: each of these waits for that disk.
+    /// Calls `end` with the reason once the broker's disk hangs. This stays active during shutdown, for as long as the
+    /// runtime runs. The process must then exit without stopping or dropping the broker or its runtime, all of which
+    /// wait for that disk.
     pub fn when_it_hangs(&self, end: impl FnOnce(String) + Send + 'static) {
         let (node, disk) = (self.node.clone(), self.disk.clone());
         watch_disk(move || node.disk_wait(), move || disk.oldest_read(), end);
     }
 
-    /// No other process gets the broker's data before this one has ended. Nor can this one start the broker again.
+    /// Keeps the broker's data locked until this process exits. This process cannot restart the broker either.
     pub fn keep_data_locked(&self) {
         self.node.keep_data_locked();
     }
 
-    /// Hands over, lets clients go, and stops.
+    /// Transfers leadership, disconnects the clients, and stops.
     pub async fn stop(mut self) {
         self.node.hand_over_to_stop().await;
         self.node.stop_deliveries();
@@ -334,19 +336,19 @@ impl Running {
         self.node.stop().await;
     }
 
-    /// As [`Self::stop`], for a process that ends then.
+    /// Like [`Self::stop`], for a process that exits afterwards.
     ///
     /// # Errors
     ///
-    /// Why the broker cannot go on, as soon as that is so: the steps that are left would each wait for their time limit.
+    /// The reason for a fatal failure, as soon as one occurs. The remaining steps would each run into their timeout.
     pub async fn stop_unless_it_fails(self) -> Result<(), String> {
         let failure = self.node.failure();
         unless_failed(failure, self.stop()).await
     }
 }
 
-/// Takes steps until they are done, or a failure is told. One that the last of them causes does not count: a replica that has not
-/// stopped in time tells of one when the journal is closed.
+/// Runs `steps` until they finish or a failure is reported. A failure caused by the last step does not count: a replica
+/// that has not stopped in time reports one when the journal is closed.
 async fn unless_failed(
     mut failure: watch::Receiver<Option<String>>,
     steps: impl Future<Output = ()>,

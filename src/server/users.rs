@@ -1,4 +1,4 @@
-//! Users: the node's own words, in those of the admin API.
+//! Converts users between the node's types and those of the admin API.
 
 use ferrymq_admin_api::{
     AdminError, Owner, Permission, Reason, Restrictions, TopicPermission, UserDeclaration, UserDeclared, UserView,

@@ -1,16 +1,16 @@
-//! Looking at the data of a broker that does not run.
+//! Verifies the data of a stopped broker.
 
 use std::{path::Path, sync::Arc};
 
 use ferrymq_broker::{DataReport, VerifyError};
 use ferrymq_journal::{Disk, ReadOnlyDisk};
 
-/// Verifies every byte of a broker's data, and changes nothing: it needs no right to write. `directory` is its data
-/// directory, one in it that was set aside, or only that of its journal. Blocks.
+/// Verifies every byte of a broker's data. Changes nothing, and needs no write access. `directory` is the data
+/// directory, a directory in it that was set aside, or just the journal's directory. Blocks.
 ///
 /// # Errors
 ///
-/// [`VerifyError`]: it cannot be looked at. Damage is in the report.
+/// [`VerifyError`] if the data cannot be examined. Damage is listed in the report instead.
 pub fn verify(directory: &Path) -> Result<DataReport, VerifyError> {
     let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk);
     ferrymq_broker::verify(&disk, directory)

@@ -68,7 +68,7 @@ impl VirtualHostPort for Port {
 ///
 /// # Errors
 ///
-/// A sentence, where the key is not supported or the value does not fit it.
+/// A message, if the key is not supported or the value is invalid for it.
 pub fn set_policy_key(policy: &mut Policy, key: &str, value: &str) -> Result<(), String> {
     let mut changed = stored(String::new(), policy.clone());
     changed.set(key, value)?;

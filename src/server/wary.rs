@@ -1,8 +1,9 @@
-//! A client's socket, of which the system keeps little and little is read until that client has logged in.
+//! A client socket that limits kernel buffering and reads until the client has logged in.
 //!
-//! Linux lets the buffer of a socket grow to megabytes when much is read of it, and a stranger can fill that while it is not
-//! read: when it has sent all that it may, or its password waits. To give the buffer a size ends that for good, so it is done
-//! only where it has grown. Nobody is ended for what is unread: that may be publishes behind a password that is right.
+//! Linux grows a socket's buffer to megabytes when much is read from it. An unauthenticated client can fill that buffer
+//! while the broker is not reading: after it has sent all that it may, or while its password check waits. Setting the
+//! size disables this growth for good, so it is set only if the buffer has grown. Unread data never closes a
+//! connection: it may be publishes that follow a correct password.
 
 use std::{
     borrow::Borrow,
@@ -22,11 +23,13 @@ use tokio::{
     net::TcpStream,
 };
 
-/// An ordinary login has fewer bytes, with those of TLS. Its buffer is left to the system.
+/// An ordinary login, including TLS, takes fewer bytes than this. Its buffer size is left to the kernel.
 const ORDINARY_BYTES: usize = 16 << 10;
-/// Who has sent so many without logging in is ended. Only padding of TLS comes to that: 64 records of the largest size.
+/// A client that sends this many bytes without logging in is disconnected. Only TLS padding can reach it: 64 records of
+/// the maximum size.
 const MOST_BYTES: usize = 1 << 20;
-/// The buffer of one that was held small and logs in after all, as far as the system allows (`net.core.rmem_max`).
+/// The buffer size for a client that logs in after its buffer was capped, as far as the kernel allows
+/// (`net.core.rmem_max`).
 const LARGE_BUFFER: usize = 4 << 20;
 
 /// The socket of a client, beneath TLS.
@@ -39,26 +42,26 @@ struct Stranger {
     has_logged_in: Arc<AtomicBool>,
     /// Bytes that were read.
     read: usize,
-    /// Bytes of the buffer that the system began with.
+    /// The initial size of the receive buffer in bytes.
     buffer: usize,
     is_held_small: bool,
 }
 
 impl Wary {
-    /// Nothing was read of it yet.
+    /// Wraps a socket that has not been read from yet.
     pub(crate) fn new(socket: Lent, has_logged_in: Arc<AtomicBool>) -> Self {
         let buffer = sockopt::socket_recv_buffer_size(socket.socket()).unwrap_or(usize::MAX);
         Self { socket, stranger: Some(Stranger { has_logged_in, read: 0, buffer, is_held_small: false }) }
     }
 
-    /// The socket beneath.
+    /// Returns the underlying socket.
     pub(crate) fn lent(&self) -> &Lent {
         &self.socket
     }
 }
 
 fn set_buffer(socket: &TcpStream, bytes: usize) {
-    // Linux takes twice what it is told. A socket that is broken says so when it is used.
+    // Linux doubles the requested size. A broken socket reports its error on the next use.
     let _ = sockopt::set_socket_recv_buffer_size(socket, bytes / 2);
 }
 

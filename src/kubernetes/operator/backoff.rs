@@ -1,5 +1,5 @@
-//! How long to wait before a resource whose reconcile did not go on is looked at again: longer each time, so that an API
-//! server in trouble, or a refusal that stays, costs a few calls a minute.
+//! Exponential backoff for reconciles that made no progress, so that a struggling API server or a lasting refusal costs
+//! only a few calls a minute.
 
 use std::{
     collections::HashMap,
@@ -12,35 +12,35 @@ use tokio::time::Instant;
 /// The longest that a resource waits for its next attempt, unless the API server asks for more.
 pub(crate) const LONGEST: Duration = Duration::from_secs(60);
 
-/// The longest that is waited because the API server asks for it.
+/// The cap on a delay that the API server asks for.
 const LONGEST_ASKED_FOR: Duration = Duration::from_secs(300);
 
-/// A failure that is as old as that is not of the same row.
+/// A failure of this age no longer counts as consecutive.
 const FORGOTTEN: Duration = Duration::from_secs(900);
 
-/// How often in a row something did not go on, by what it was.
+/// Counts consecutive failures by key.
 #[derive(Default)]
 pub(crate) struct Backoff(Mutex<HashMap<String, Row>>);
 
-/// Failures, one after the other.
+/// A streak of consecutive failures.
 struct Row {
     count: u32,
     last: Instant,
 }
 
 impl Backoff {
-    /// It did not go on, once more; gives how often in a row.
+    /// Records a failure of `what`. Returns the number of consecutive failures.
     pub(crate) fn failed(&self, what: &str) -> u32 {
         let now = Instant::now();
         let mut rows = self.rows();
-        // Of what is gone meanwhile nobody says that it went on.
+        // Expire old entries: nothing reports success for a resource that was deleted meanwhile.
         rows.retain(|_, row| now.duration_since(row.last) < FORGOTTEN);
         let row = rows.entry(what.to_owned()).or_insert(Row { count: 0, last: now });
         (row.count, row.last) = (row.count.saturating_add(1), now);
         row.count
     }
 
-    /// How often in a row it did not go on, and when it was tried last.
+    /// Returns the number of consecutive failures of `what`, and the time of the last one.
     pub(crate) fn failures(&self, what: &str) -> Option<(u32, Instant)> {
         self.rows().get(what).map(|row| (row.count, row.last))
     }
@@ -50,12 +50,12 @@ impl Backoff {
         self.failures(what).is_none_or(|(count, last)| last.elapsed() >= pause(count, first, None))
     }
 
-    /// It is about this now: failures at anything else that begins so are of no row any more.
+    /// Forgets the failures of all keys that start with `beginning`, except for `what`.
     pub(crate) fn turned_to(&self, beginning: &str, what: &str) {
         self.rows().retain(|other, _| other == what || !other.starts_with(beginning));
     }
 
-    /// It went on.
+    /// Records a success of `what`, which resets its backoff.
     pub(crate) fn went_on(&self, what: &str) {
         self.rows().remove(what);
     }
@@ -65,7 +65,8 @@ impl Backoff {
     }
 }
 
-/// How long to wait after so many failures in a row: twice as long each time, and at least as long as was asked for.
+/// Returns the delay after `failures` consecutive failures. It doubles each time and honours `asked_for`, each up to
+/// its cap.
 pub(crate) fn pause(failures: u32, first: Duration, asked_for: Option<Duration>) -> Duration {
     let doubled = first.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(LONGEST);
     doubled.max(asked_for.unwrap_or_default().min(LONGEST_ASKED_FOR))

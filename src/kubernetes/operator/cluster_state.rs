@@ -8,47 +8,48 @@ use kube::{Api, Client, ResourceExt};
 
 use crate::{context::Context, error::ReconcileError, watched::Watched};
 
-/// What there is of a cluster.
+/// The state of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum ClusterState {
-    /// There is none, and no other in the namespace.
+    /// The namespace has no cluster at all.
     #[default]
     Absent,
-    /// There is none of that name, but others are.
+    /// The namespace has other clusters, but none with this name.
     AbsentAmong(Vec<String>),
     /// It is being deleted.
     Going,
-    /// It is there, and this version of the operator cannot read what it is.
+    /// It exists, but this version of the operator cannot parse it.
     Unreadable,
-    /// It is there, and was not formed yet.
+    /// It exists, but is not formed yet.
     Unformed,
-    /// It has recorded no cluster, and brokers of one may serve under its name all the same.
+    /// The resource has recorded no cluster, yet brokers may be serving under its name.
     Unfound,
-    /// It was found on volumes that had been retained, and its brokers start with what they knew.
+    /// It was found on retained volumes, and its brokers are starting with their earlier data.
     Returning,
-    /// It is there.
+    /// It exists and is formed.
     Formed(Formed),
 }
 
-/// What matters of a cluster that is there.
+/// The relevant properties of a formed cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Formed {
-    /// How many brokers it is to have.
+    /// The desired number of brokers.
     pub(crate) brokers: u32,
-    /// Mirrors of a queue that says nothing of it, where that is known: the spec of a cluster that was found does not say it.
+    /// The default number of mirrors of a queue, if known. For a cluster that was found on its volumes, the spec does
+    /// not determine it.
     pub(crate) mirrors: Option<i32>,
-    /// The operator changes nothing of it.
+    /// The operator makes no changes to the cluster.
     pub(crate) paused: bool,
 }
 
-/// What the end of a resource asks of its cluster.
+/// What the deletion of a resource requires of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Parting {
-    /// Nothing: the cluster is gone or going, or knows nothing yet.
+    /// Nothing: the cluster is gone, is being deleted, or has no state yet.
     Free,
-    /// Its brokers are to be told.
+    /// The brokers must be informed.
     Tell,
-    /// Its brokers are to be told, but not now, for this reason.
+    /// The brokers must be informed, but that has to wait for the given reason.
     Wait(String),
 }
 
@@ -61,7 +62,7 @@ pub(crate) enum NotUsable {
 }
 
 impl ClusterState {
-    /// The cluster, where something can be declared in it. The kind is that of the resource that asks.
+    /// Returns the cluster if it accepts declarations. `kind` is the kind of the calling resource.
     pub(crate) fn usable(&self, kind: &str, cluster: &str, namespace: &str) -> Result<Formed, NotUsable> {
         match self {
             Self::Absent => Err(NotUsable::NotFound(format!(
@@ -83,7 +84,7 @@ impl ClusterState {
         }
     }
 
-    /// What is to be done before a resource of this cluster may go.
+    /// Returns what must happen before a resource of this cluster can be deleted.
     pub(crate) fn parting(&self, cluster: &str) -> Parting {
         match self {
             Self::Absent | Self::AbsentAmong(_) | Self::Going | Self::Unformed => Parting::Free,
@@ -108,14 +109,14 @@ fn returning(cluster: &str) -> String {
     format!("cluster {cluster} was found on its volumes, and its brokers have yet to serve; see its own status")
 }
 
-/// The first few names, as many as anybody reads.
+/// Lists only the first few names, to keep the message readable.
 fn some_of(names: &[String]) -> String {
     const FEW: usize = 5;
     let few = names.iter().take(FEW).map(String::as_str).collect::<Vec<_>>().join(", ");
     if names.len() > FEW { format!("{few} and {} more", names.len() - FEW) } else { few }
 }
 
-/// A cluster as the watch knows it, and its resource where it is there.
+/// Returns a cluster's state from the watch cache, and its resource if available.
 pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterState, Option<Arc<MessageQueue>>) {
     if let Some(cluster) = context.clusters.get(namespace, name) {
         return state_of(cluster);
@@ -126,8 +127,9 @@ pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterSt
     (if names.is_empty() { ClusterState::Absent } else { ClusterState::AbsentAmong(names) }, None)
 }
 
-/// The same, for a resource that goes. Brokers are told of that only by what the API server has now: the watch may not have heard
-/// yet that the cluster was deleted or paused before. Where nobody would be told, it is not asked: thousands go with a cluster.
+/// Like `read`, for a resource that is being deleted. Checks with the API server before brokers are informed, because
+/// the watch may not show yet that the cluster was deleted or paused. Skips that call if no broker would be informed:
+/// thousands of resources may be deleted along with a cluster.
 pub(crate) async fn for_parting(
     namespace: &str,
     name: &str,
@@ -153,7 +155,7 @@ fn state_of(cluster: Watched<MessageQueue>) -> (ClusterState, Option<Arc<Message
             mirrors: formation.mirrors,
             paused: cluster.spec.paused,
         }),
-        // Whoever forms one anew writes down its members.
+        // Forming a new cluster always records its members.
         Some(formation) if formation.members.is_empty() => ClusterState::Returning,
         None if cluster.status.as_ref().is_none_or(may_have_brokers) => ClusterState::Unfound,
         _ => ClusterState::Unformed,
@@ -161,18 +163,19 @@ fn state_of(cluster: Watched<MessageQueue>) -> (ClusterState, Option<Arc<Message
     (state, Some(cluster))
 }
 
-/// Whether brokers may serve under a resource that has recorded no cluster: nobody has looked yet, some do, or it has pods and is
-/// kept from finding theirs.
+/// Whether brokers may be serving under a resource that has recorded no cluster: it was not reconciled yet, some
+/// brokers are ready, or it has pods but something prevents it from finding their cluster.
 fn may_have_brokers(status: &MessageQueueStatus) -> bool {
     let obstacles = [Reason::NameTaken, Reason::ForeignCluster, Reason::Invalid];
     let ready = status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str());
-    // The API server gives a resource that was just made a status, and no conditions.
+    // The API server gives a newly created resource a status without conditions.
     let Some(ready) = ready else { return true };
     let is_kept = obstacles.iter().any(|reason| ready.reason == reason.as_str());
     status.ready_replicas > 0 || (status.replicas > 0 && is_kept)
 }
 
-/// How many brokers are to run, for who has only the resource. Where it asks for none and that is refused, its status lists them.
+/// Returns the desired number of brokers from the resource alone. If the spec asks for zero and that is refused, the
+/// status lists the brokers.
 pub(crate) fn brokers_to_run(resource: &MessageQueue) -> u32 {
     let listed = resource.status.as_ref().map_or(0, |status| status.nodes.len());
     match resource.spec.replicas {
@@ -181,14 +184,14 @@ pub(crate) fn brokers_to_run(resource: &MessageQueue) -> u32 {
     }
 }
 
-/// A cluster with the brokers that are to run, and the mirrors that it has.
+/// Returns `cluster` with the desired number of brokers and the recorded number of mirrors.
 pub(crate) fn as_recorded(cluster: &Cluster, resource: &MessageQueue) -> Cluster {
     let mut cluster = with_recorded_mirrors(cluster, Some(resource));
     cluster.replicas = brokers_to_run(resource);
     cluster
 }
 
-/// A cluster with the mirrors that its status has recorded, where it has: its spec may say others.
+/// Returns `cluster` with the number of mirrors recorded in its status, if any. The spec may differ.
 pub(crate) fn with_recorded_mirrors(cluster: &Cluster, resource: Option<&MessageQueue>) -> Cluster {
     let recorded = resource.and_then(|resource| resource.status.as_ref()?.formation.as_ref()?.mirrors);
     let mut cluster = cluster.clone();
@@ -196,12 +199,12 @@ pub(crate) fn with_recorded_mirrors(cluster: &Cluster, resource: Option<&Message
     cluster
 }
 
-/// Whether a whole namespace goes, or is gone.
+/// Whether a namespace is being deleted or is gone.
 pub(crate) async fn is_namespace_going(name: &str, context: &Context) -> Result<bool, ReconcileError> {
     Ok(namespace(name, &context.client).await?.is_none_or(|namespace| namespace.metadata.deletion_timestamp.is_some()))
 }
 
-/// A namespace as it is now, where it is there.
+/// Reads a namespace from the API server, if it exists.
 pub(crate) async fn namespace(name: &str, client: &Client) -> Result<Option<Namespace>, ReconcileError> {
     let namespace = Api::<Namespace>::all(client.clone()).get_opt(name).await;
     namespace.map_err(|source| ReconcileError::Read { what: format!("Namespace {name}"), source })

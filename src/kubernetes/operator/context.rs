@@ -1,4 +1,4 @@
-//! What every reconcile has at hand.
+//! State shared by all reconciles.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -32,22 +32,22 @@ use crate::{
     watched::Resources,
 };
 
-/// What a step of a reconcile came to.
+/// The outcome of a reconcile step.
 pub(crate) enum Step {
-    /// It got on, or there is nothing more to do.
+    /// It made progress, or there is nothing more to do.
     Done(Action),
     /// It waits for something that may take its time, or for a person.
     Waits,
 }
 
-/// What every reconcile has at hand.
+/// State shared by all reconciles.
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) links: Arc<Links>,
-    /// What Kubernetes had of clusters at rest.
+    /// Cached Kubernetes objects of clusters in a steady state.
     pub(crate) snapshots: Snapshots,
-    /// By these their brokers are asked how they are.
+    /// Connections for polling the state of brokers.
     pub(crate) connections: Connections,
     /// Names and passwords of clusters.
     pub(crate) remembered: Remembered,
@@ -55,7 +55,7 @@ pub(crate) struct Context {
     pub(crate) clusters: Resources<MessageQueue>,
     /// All topics, as the watch knows them.
     pub(crate) topics: Resources<Topic>,
-    /// Whether the namespaces of topics go.
+    /// Whether the namespaces of topics are being deleted.
     pub(crate) namespaces: Namespaces,
     /// All users, as the watch knows them.
     pub(crate) users: Resources<User>,
@@ -67,11 +67,11 @@ pub(crate) struct Context {
     pub(crate) backups: Resources<Backup>,
     /// Backups that wait to be verified.
     pub(crate) turns: Turns,
-    /// Reconciles that did not go on or wait, by the uid of their resource.
+    /// Backoff for reconciles that failed or are waiting, by resource uid.
     pub(crate) backoff: Backoff,
     /// Objects that the API server refused, and that brokers can do without.
     pub(crate) refusals: Refusals,
-    /// Objects that do not stay as they were written, by what was to be written.
+    /// Backoff for objects that keep being overwritten, keyed by the intended content.
     pub(crate) overwritten: Backoff,
     /// Claims that were read, and are not to be labelled.
     pub(crate) passed_over: Backoff,
@@ -79,12 +79,12 @@ pub(crate) struct Context {
     reporter: Reporter,
     /// When the counters of a resource were last written into its status.
     counted: Mutex<HashMap<String, Instant>>,
-    /// When the last events were written that tell no more than a status does.
+    /// When the recent routine events were written: those that only repeat a status.
     routine: Mutex<VecDeque<Instant>>,
 }
 
 impl Context {
-    /// Also gives the topics that brokers say something new of, as they come.
+    /// Also returns a stream of the topics for which brokers report a change.
     pub(crate) fn new(
         client: Client,
         settings: Settings,
@@ -124,7 +124,7 @@ impl Context {
         (context, looked_at)
     }
 
-    /// Tells those who watch a resource what was done, or refused. An event that cannot be written stops nothing.
+    /// Publishes an event on `resource` about what was done or refused. A failure to write it is only logged.
     pub(crate) async fn tell<K>(&self, resource: &K, type_: EventType, reason: &str, action: &str, note: String)
     where
         K: Resource<DynamicType = ()>,
@@ -137,8 +137,8 @@ impl Context {
         }
     }
 
-    /// Knows what it told in the last minutes, and tells of a repetition as one. Of thousands of resources that is much: what
-    /// was told before the last so many is forgotten.
+    /// Returns the event recorder, which remembers the last few minutes of events to merge repetitions. With thousands
+    /// of resources that takes much memory, so it is replaced every `REMEMBERED` events.
     fn recorder(&self) -> Recorder {
         const REMEMBERED: u32 = 256;
         let mut recorder = self.recorder.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -149,8 +149,8 @@ impl Context {
         recorder.0.clone()
     }
 
-    /// What to do after a step. What waits is looked at later each time, so that a thousand that wait for a cluster that is
-    /// away cost little; a watch has it looked at as soon as something changes.
+    /// Returns the action to take after a step. A waiting resource is requeued with backoff, so that a thousand that
+    /// wait for an unavailable cluster cost little. A watch triggers a reconcile as soon as something changes.
     pub(crate) fn after_step<K: ResourceExt>(&self, resource: &K, step: Step) -> Action {
         let uid = resource.uid().unwrap_or_default();
         match step {
@@ -162,7 +162,7 @@ impl Context {
         }
     }
 
-    /// What to do after a reconcile that did not go on: it is tried again, later each time.
+    /// Returns the action to take after a failed reconcile: a retry with backoff.
     pub(crate) fn after_error<K>(&self, resource: &K, error: &ReconcileError) -> Action
     where
         K: Resource<DynamicType = ()>,
@@ -181,8 +181,8 @@ impl Context {
         Action::requeue(pause)
     }
 
-    /// Whether it is time to write a resource's counters again: they change all the time, and each write costs the API
-    /// server one. Of one resource not more often than every five seconds, and of all together twenty a second.
+    /// Whether a resource's counters may be written again. They change constantly, and each update costs the API server
+    /// a write. The limits are one write every five seconds per resource, and twenty a second overall.
     pub(crate) fn counters_are_due(&self, uid: &str) -> bool {
         const EVERY: Duration = Duration::from_secs(5);
         const MOST: usize = 100;
@@ -196,8 +196,8 @@ impl Context {
         true
     }
 
-    /// Whether an event is written that tells no more than a status does: a hundred in a minute are. Thousands would each cost
-    /// the API server a write, and hide the warnings from whoever lists events.
+    /// Whether an event that only repeats a status may be written. The limit is a hundred a minute: thousands would
+    /// each cost the API server a write, and bury the warnings in event lists.
     pub(crate) fn routine_event_is_due(&self) -> bool {
         const WITHIN: Duration = Duration::from_secs(60);
         const MOST: usize = 100;

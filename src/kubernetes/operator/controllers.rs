@@ -55,15 +55,17 @@ use crate::{
     watched::{Resources, Watched, resources, say_unreadable},
 };
 
-/// How long a reconcile waits for brokers, all in all: twice what the slowest one needs, which forms a cluster. It is not broken
-/// off then: it goes on as with brokers that do not answer, and says so. A backup is made by brokers between reconciles.
+/// The total time a reconcile waits for brokers: twice what the slowest reconcile, forming a cluster, needs. After that
+/// the reconcile is not aborted; it treats the brokers as unresponsive and reports so. Brokers make backups between
+/// reconciles.
 const FOR_BROKERS: Duration = Duration::from_secs(60);
 
-/// Topics that are gone and whose successors are yet to be woken, at most. Those of any more are looked at after their pause.
+/// The maximum number of deleted topics whose successors still have to be woken. Beyond that, successors are reconciled
+/// after their backoff.
 const GONE: usize = 1024;
 
 pub(crate) async fn controllers(clients: Clients, settings: Settings, metrics: Metrics) {
-    // No watch is of several namespaces: each of those that are looked after has its own.
+    // A watch cannot cover a set of namespaces, so each managed namespace gets its own.
     let scopes: Vec<Option<String>> = match settings.namespaces.as_slice() {
         [] => vec![None],
         namespaces => namespaces.iter().cloned().map(Some).collect(),
@@ -74,7 +76,7 @@ pub(crate) async fn controllers(clients: Clients, settings: Settings, metrics: M
     join_all(work).await;
 }
 
-/// What the watches of one scope know, and the controllers of it.
+/// Returns the stores of one scope, and a future that runs its controllers.
 fn within(
     scope: Option<String>,
     clients: &Clients,
@@ -115,7 +117,7 @@ where
     }
 }
 
-/// A kind of resource of ours, or of object that one owns.
+/// One of our resource kinds, or a kind of object that they own.
 trait Ours:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + Clone
@@ -138,18 +140,19 @@ impl<K> Ours for K where
 {
 }
 
-/// A watch of all of a kind.
+/// Watches all objects of a kind.
 fn watch_all<K: Ours>(client: &Client, scope: Option<&str>) -> BoxStream<'static, watcher::Result<watcher::Event<K>>> {
     watcher(api::<K>(client, scope), watcher::Config::default()).boxed()
 }
 
-/// What is known of a kind, and what starts its reconciles.
+/// The store of a kind, and the stream that triggers its reconciles.
 type Reflected<K, S> = (Resources<K>, S);
 
-/// Resources as they change.
+/// A stream of changed resources.
 type Changed<K> = BoxStream<'static, watcher::Result<Watched<K>>>;
 
-/// All of a kind, and those of it whose spec, labels or deletion changed: what a status says starts no reconcile.
+/// Returns the store of a kind, and a stream of the resources whose generation, finalizers or annotations changed. A
+/// status change triggers no reconcile.
 fn reflected<K: Ours + Indexed>(
     client: &Client,
     scope: Option<&str>,
@@ -157,7 +160,7 @@ fn reflected<K: Ours + Indexed>(
     reflect::<K>(watch_all::<Watched<K>>(client, scope), drop)
 }
 
-/// The same of topics, and those that are gone.
+/// Like `reflect`, for topics. Also returns a stream of deleted topics.
 fn reflect_topics(
     told: impl Stream<Item = watcher::Result<watcher::Event<Watched<Topic>>>> + Send + 'static,
 ) -> (Reflected<Topic, Changed<Topic>>, mpsc::Receiver<Arc<Topic>>) {
@@ -170,13 +173,14 @@ fn reflect_topics(
     (topics, gone)
 }
 
-/// Keeps what a watch tells. `gone` hears of a resource when that has left the store: a second watch could be ahead of it.
+/// Applies watch events to a store. Calls `gone` after a resource has left the store; a second watch could be ahead of
+/// the store.
 fn reflect<K: Ours + Indexed>(
     told: impl Stream<Item = watcher::Result<watcher::Event<Watched<K>>>> + Send + 'static,
     mut gone: impl FnMut(Watched<K>) + Send + 'static,
 ) -> Reflected<K, Changed<K>> {
     let (known, mut writer, whole) = resources::<K>();
-    // A list is in the store only once it is whole, and a controller passes over what it does not find there.
+    // A list enters the store only when it is complete, and a controller skips resources that are not in the store.
     let mut listed: Vec<Watched<K>> = Vec::new();
     let stream = told
         .map_ok(move |event| {
@@ -202,7 +206,7 @@ fn reflect<K: Ours + Indexed>(
     (known, patient(stream))
 }
 
-/// Objects of a kind that the operator manages, as they change or go.
+/// Streams the operator-managed objects of a kind as they change or are deleted.
 fn managed<K: Ours>(
     client: &Client,
     scope: Option<&str>,
@@ -211,8 +215,9 @@ fn managed<K: Ours>(
     patient(watcher(api::<Touched<K>>(client, scope), ours).touched_objects())
 }
 
-/// A watch that waits by itself after an error, and keeps that from its controller: a controller hears none of its watches after
-/// an error of any, twice as long each time, which is minutes where an API server that starts again ends ten of them.
+/// Makes a watch back off on its own and hides its errors from the controller. After an error in any watch, a
+/// controller pauses all of them, twice as long each time. That adds up to minutes when an API server restart ends ten
+/// watches.
 fn patient<K: Send + 'static>(
     watch: impl Stream<Item = watcher::Result<K>> + Send + 'static,
 ) -> BoxStream<'static, watcher::Result<K>> {
@@ -223,7 +228,7 @@ fn patient<K: Send + 'static>(
         .boxed()
 }
 
-/// Clusters of which something changed, or that are gone, that others depend on.
+/// Streams the clusters that were deleted, or changed in a way that other resources depend on.
 fn changed_clusters(
     client: &Client,
     scope: Option<&str>,
@@ -234,7 +239,7 @@ fn changed_clusters(
 fn changes(
     told: impl Stream<Item = watcher::Result<watcher::Event<Watched<MessageQueue>>>> + Send + 'static,
 ) -> impl Stream<Item = watcher::Result<Watched<MessageQueue>>> + Send + 'static {
-    // One that is gone is told of as it was last, and would be taken for no change.
+    // A delete event carries the cluster's last state, so the filter would see no change.
     let marked = told.map_ok(|event| match event {
         watcher::Event::Delete(mut cluster) => {
             cluster.meta_mut().deletion_timestamp.get_or_insert_with(|| Time(Timestamp::now()));
@@ -266,7 +271,7 @@ where
     }
 }
 
-/// Runs a controller for as long as the operator acts. Each reconcile is counted, and tried again where it does not go on.
+/// Runs a controller for as long as this operator is active. Counts each reconcile, and retries it if it fails.
 async fn control<K: Ours>(
     kind: &'static str,
     controller: Controller<Watched<K>>,
@@ -274,14 +279,14 @@ async fn control<K: Ours>(
     context: Arc<Context>,
     metrics: Metrics,
 ) {
-    // A pod that starts changes several times a second; one look sees it all. So many of each kind may call one broker at the same
-    // time: together they have to stay well below `ADMIN_PLACES` in `management/serve.rs`.
+    // Debounce, because a starting pod changes several times a second. All concurrent reconciles of all kinds may call
+    // the same broker, so their total must stay well below `ADMIN_PLACES` in `management/serve.rs`.
     let settings = controller::Config::default().debounce(Duration::from_millis(50)).concurrency(16);
     let reconcile = move |watched: Arc<Watched<K>>, context: Arc<Context>| {
         let (metrics, known) = (metrics.clone(), Arc::clone(&context));
         let reconciled = reconcile(watched, context);
         async move {
-            // Else a cluster would be taken for gone of which the watch has yet to tell.
+            // Otherwise a cluster that the watch has not listed yet would count as deleted.
             known.clusters.whole().await;
             metrics.counted(kind, with_patience(FOR_BROKERS, reconciled)).await
         }
@@ -293,7 +298,7 @@ async fn control<K: Ours>(
         .with_config(settings)
         .run(reconcile, after_error, context)
         .for_each(|outcome| {
-            // A reconcile that did not go on was told when that was decided on; one of what is gone is none.
+            // `after_error` has already logged a failed reconcile, and a deleted resource needs none.
             if let Err(error) = outcome {
                 tracing::debug!(kind, error = %chain(&error), "no reconcile");
             }
@@ -333,7 +338,8 @@ fn reconcile_cluster(watched: Arc<Watched<MessageQueue>>, context: Arc<Context>)
     if_readable(watched, context, message_queue::reconcile)
 }
 
-/// The cluster that an object's label names: it is to be looked at, and is not what it was when it was read last.
+/// Maps an object to the cluster that its label names, to trigger a reconcile. Also invalidates that cluster's
+/// snapshot.
 fn touches<K: ResourceExt>(
     context: &Arc<Context>,
 ) -> impl Fn(K) -> Option<ObjectRef<Watched<MessageQueue>>> + Send + Sync + 'static {
@@ -364,7 +370,8 @@ async fn topics(
     control("Topic", controller, |it, context| if_readable(it, context, topic::reconcile), context, metrics).await;
 }
 
-/// Those that want the name or a queue of a topic that is gone. What went with it gets no messages until they have made it anew.
+/// Streams the topics that want the name or a queue of a deleted topic. What was deleted with that topic gets no
+/// messages until they recreate it.
 fn successors(
     gone: mpsc::Receiver<Arc<Topic>>,
     all: Resources<Topic>,
@@ -381,7 +388,8 @@ async fn users(
     context: Arc<Context>,
     metrics: Metrics,
 ) {
-    // Of Secrets that are not ours nothing is read but that they changed; the password is, by its name, when it did.
+    // This watch only notices that a Secret changed, and reads no data of other people's Secrets. After a change, the
+    // password's Secret is read by name.
     let secrets = watch_all::<Touched<Secret>>(client, scope).touched_objects();
     let (of_cluster, of_secret) = (Arc::clone(&context), Arc::clone(&context));
     let all = known.clone();
@@ -412,7 +420,7 @@ async fn backups(
     control("Backup", controller, |it, context| if_readable(it, context, backup::reconcile), context, metrics).await;
 }
 
-/// What of a cluster makes a difference to its topics and users.
+/// Hashes the properties of a cluster that affect its topics and users.
 fn what_others_depend_on(cluster: &Watched<MessageQueue>) -> Option<u64> {
     let status = match cluster {
         Watched::Readable(cluster) => cluster.status.as_ref(),
@@ -421,7 +429,7 @@ fn what_others_depend_on(cluster: &Watched<MessageQueue>) -> Option<u64> {
     let ready = status
         .and_then(|status| status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str()));
     let mut hasher = DefaultHasher::new();
-    // The Secrets of users name these, which follow the spec only with the restarts.
+    // Users' Secrets contain the endpoints, which follow the spec only as the brokers restart.
     for endpoint in status.iter().flat_map(|status| &status.endpoints) {
         (&endpoint.protocol, &endpoint.address).hash(&mut hasher);
     }

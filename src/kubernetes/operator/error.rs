@@ -1,4 +1,4 @@
-//! Why a reconcile, or the operator as a whole, did not go on.
+//! Errors of a reconcile, and of the operator as a whole.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use crate::backoff;
 /// Why the operator stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    /// There is no API server to be found.
+    /// No API server was found.
     #[error("cannot find a Kubernetes API server; run the operator in a pod, or with a KUBECONFIG")]
     Configuration(#[source] kube::config::InferConfigError),
     /// The client could not be made.
     #[error("cannot make a client of the Kubernetes API server")]
     Client(#[source] kube::Error),
-    /// A port could not be had.
+    /// A port could not be bound.
     #[error("cannot serve {what} at {address}; is something else there?")]
     Listen {
         /// What was to be served there.
         what: &'static str,
         /// The address.
         address: std::net::SocketAddr,
-        /// Why not.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
@@ -31,7 +31,7 @@ pub enum OperatorError {
     LeaseLost,
 }
 
-/// Why one reconcile did not go on. It is tried again.
+/// Why a reconcile failed. It will be retried.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReconcileError {
     #[error("the API server did not give {what}")]
@@ -60,7 +60,7 @@ pub(crate) enum ReconcileError {
         what: String,
         change: String,
         by: String,
-        /// When it is written again.
+        /// The delay until the object is written again.
         again: Duration,
     },
     #[error("{what} cannot be written as JSON")]
@@ -86,7 +86,7 @@ pub(crate) enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// How a call of the API server failed, where it is that.
+    /// Returns the underlying error if a call to the API server failed.
     fn of_call(&self) -> Option<&kube::Error> {
         match self {
             Self::Read { source, .. } | Self::Write { source, .. } | Self::Status { source, .. } => Some(source),
@@ -99,7 +99,7 @@ impl ReconcileError {
         self.of_call().is_some_and(is_conflict)
     }
 
-    /// How long to wait before it is tried again, after so many failures in a row.
+    /// Returns the retry delay after `failures` consecutive failures.
     pub(crate) fn pause(&self, failures: u32) -> Duration {
         let first = if self.is_conflict() { Duration::from_millis(100) } else { Duration::from_secs(1) };
         let asked_for = match (self, self.of_call()) {
@@ -113,12 +113,12 @@ impl ReconcileError {
     }
 }
 
-/// Whether an object was written since it was read, or is there already where it was to be made.
+/// Whether an object was modified since it was read, or already existed on creation.
 pub(crate) fn is_conflict(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 409)
 }
 
-/// Whether a dry run was refused for being one, as all are that a webhook with side effects would be asked about.
+/// Whether a request was refused for being a dry run, as happens whenever it would reach a webhook with side effects.
 pub(crate) fn takes_no_dry_run(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.message.contains("does not support dry run"))
 }

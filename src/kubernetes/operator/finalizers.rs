@@ -1,4 +1,4 @@
-//! Finalizers of resources of ours.
+//! Finalizers on our resources.
 
 use std::fmt::Debug;
 
@@ -17,7 +17,7 @@ pub(crate) fn has<K: ResourceExt>(resource: &K, finalizer: &str) -> bool {
     resource.finalizers().iter().any(|name| name == finalizer)
 }
 
-/// This very resource as the API server has it now; none where it is gone, or has the finalizer no more.
+/// Reads the resource with the same uid from the API server. Returns `None` if it is gone or no longer has `finalizer`.
 pub(crate) async fn current<K>(resource: &K, finalizer: &str, context: &Context) -> Result<Option<K>, ReconcileError>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
@@ -29,7 +29,7 @@ where
     Ok(read.filter(|it| it.uid() == resource.uid() && has(it, finalizer)))
 }
 
-/// Adds a finalizer. Gives the metadata as they are then; none where the resource is gone.
+/// Adds a finalizer. Returns the updated metadata, or `None` if the resource is gone.
 pub(crate) async fn add<K>(
     resource: &K,
     finalizer: &str,
@@ -43,7 +43,7 @@ where
     set(resource, &finalizers, context).await
 }
 
-/// Drops a finalizer. Gives the same as [`add`].
+/// Removes a finalizer. Returns the same as [`add`].
 pub(crate) async fn drop<K>(
     resource: &K,
     finalizer: &str,
@@ -56,7 +56,8 @@ where
     set(resource, &others, context).await
 }
 
-/// Writes the list over the state that was read and no other: somebody else may have changed it since.
+/// Writes the finalizers only if the resource version is unchanged: another writer may have changed the list since it
+/// was read.
 async fn set<K>(resource: &K, finalizers: &[String], context: &Context) -> Result<Option<ObjectMeta>, ReconcileError>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,

@@ -1,5 +1,5 @@
-//! Resources by the names that they mention. Whoever wants those that share a name with one would else look at all of them, and
-//! that for each of thousands.
+//! An index of resources by the names they mention. Without it, finding the resources that share a name would take a
+//! full scan for each of thousands of resources.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,9 +8,9 @@ use std::{
 
 use ferrymq_api::{Backup, MessageQueue, Topic, User};
 
-/// A kind of resource, and what its resources are found by.
+/// A kind of resource that can be indexed by name.
 pub(crate) trait Indexed {
-    /// The names that lead to this one, whatever they are names of.
+    /// Returns the names to index this resource under, whatever they refer to.
     fn names(&self) -> BTreeSet<&str> {
         BTreeSet::new()
     }
@@ -29,12 +29,12 @@ impl Indexed for Topic {
     }
 }
 
-/// What a topic, and its exchange, is called in the broker.
+/// Returns the name of a topic, and of its exchange, in the broker.
 pub(crate) fn name_of(topic: &Topic) -> Option<&str> {
     topic.spec.name.as_deref().or(topic.metadata.name.as_deref())
 }
 
-/// Holds the very resources that the store has, and knows them by their addresses.
+/// Shares its resources with the store, and identifies them by pointer.
 pub(crate) struct Index<K>(BTreeMap<Box<str>, Vec<Arc<K>>>);
 
 impl<K> Default for Index<K> {
@@ -60,7 +60,7 @@ impl<K: Indexed> Index<K> {
         }
     }
 
-    /// Those that mention any of these names, each once.
+    /// Returns the resources that mention any of `names`, without duplicates.
     pub(crate) fn find<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Vec<Arc<K>> {
         let mut seen = BTreeSet::new();
         let named = names.into_iter().filter_map(|name| self.0.get(name)).flatten();

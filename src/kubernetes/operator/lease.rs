@@ -1,9 +1,9 @@
-//! Which of several operators acts: who holds the Lease.
+//! Leader election: the operator that holds the Lease is the active one.
 //!
-//! A Lease is taken and renewed by `replace` with the resourceVersion that was read: of two that try at once one fails. How
-//! long another's is respected is counted by our own clock, from when we saw it change last: the holder's clock and ours
-//! need not agree. The holder stops acting well before others may begin to. That a Lease is deleted is a change like any other:
-//! its holder acts on, and makes it again.
+//! The Lease is acquired and renewed by `replace` with the resourceVersion that was read, so one of two concurrent
+//! attempts fails. Expiry is measured on our own clock, from when we last saw the Lease change, so the clocks need not
+//! agree. The holder stops acting well before others may start. Deleting the Lease counts as any other change: the
+//! holder stays active and recreates it.
 
 use std::time::Duration;
 
@@ -20,19 +20,19 @@ use crate::{
     settings::LeaseSettings,
 };
 
-/// How long a Lease is respected that is not renewed.
+/// How long a Lease stays valid without renewal.
 const LASTS: Duration = Duration::from_secs(30);
 
-/// When a holder gives up that could not renew, also in the middle of a pause or a call.
+/// The holder gives up after this long without a renewal, even in the middle of a pause or a call.
 const GIVEN_UP: Duration = Duration::from_secs(25);
 
-/// How often it is looked at by who waits for it.
+/// How often a waiting operator polls the Lease.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// How often it is renewed by who holds it: three may fail before it gives up.
+/// How often the holder renews the Lease. Three renewals may fail before it gives up.
 const RENEWED: Duration = Duration::from_secs(6);
 
-/// How soon its holder reads it again after a conflict: another one may have it.
+/// How soon the holder rereads the Lease after a conflict, since another operator may have taken it.
 const AFTER_CONFLICT: Duration = Duration::from_millis(500);
 
 /// The longest that one call may take.
@@ -43,13 +43,13 @@ pub(crate) struct Election {
     api: Api<Lease>,
     settings: LeaseSettings,
     seen: Seen,
-    /// Whether the last attempt that got an answer found that another one has it.
+    /// Whether the last answered attempt found that another operator holds the Lease.
     is_anothers: bool,
-    /// When the attempt began that took it.
+    /// The start time of the attempt that acquired the Lease.
     won: Instant,
 }
 
-/// What was seen of the Lease, and since when it has been the same.
+/// The last observed version of the Lease, and when it was first seen.
 #[derive(Debug, Default)]
 struct Seen {
     version: Option<String>,
@@ -57,7 +57,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Whether a Lease in this state has not changed for as long as it is respected.
+    /// Whether the Lease has stayed at `version` for at least `LASTS`.
     fn expired(&mut self, version: Option<&str>, now: Instant) -> bool {
         if self.since.is_none() || self.version.as_deref() != version {
             self.version = version.map(str::to_owned);
@@ -88,7 +88,7 @@ impl Election {
                     return;
                 }
                 Ok(Ok(false)) | Err(_) => {}
-                // Another one was quicker.
+                // Another operator was faster.
                 Ok(Err(error)) if is_conflict(&error) => self.is_anothers = true,
                 Ok(Err(error)) => tracing::warn!(%error, lease = %self.settings.name, "the Lease cannot be had"),
             }
@@ -105,7 +105,8 @@ impl Election {
         OperatorError::LeaseLost
     }
 
-    /// Tries until the Lease is renewed, and gives when that attempt began; nothing where another one has it.
+    /// Retries until the Lease is renewed. Returns the start time of the successful attempt, or `None` if another
+    /// operator holds the Lease.
     async fn renew(&mut self) -> Option<Instant> {
         let mut pause = RENEWED;
         loop {
@@ -117,7 +118,8 @@ impl Election {
                 Ok(Ok(false)) => return None,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, lease = %self.settings.name, "the Lease was not renewed");
-                    // That does not say who has it: a label may have changed, or a renewal may have come through late.
+                    // A conflict does not tell who holds the Lease: a label may have changed, or a renewal may have
+                    // arrived late.
                     if is_conflict(&error) {
                         pause = AFTER_CONFLICT;
                     }
@@ -127,7 +129,7 @@ impl Election {
         }
     }
 
-    /// Gives the Lease back, so that the next one need not wait.
+    /// Releases the Lease, so that the next operator need not wait.
     pub(crate) async fn give_back(&self) {
         let give_back = async {
             let Ok(Some(mut lease)) = self.api.get_opt(&self.settings.name).await else { return };
@@ -142,7 +144,7 @@ impl Election {
         spec.holder_identity.as_deref() == Some(&self.settings.holder)
     }
 
-    /// Takes or renews the Lease, where it is free, ours, or expired. Returns whether it is ours now.
+    /// Acquires or renews the Lease if it is free, ours or expired. Returns whether it is ours now.
     async fn attempt(&mut self) -> Result<bool, kube::Error> {
         let is_ours = self.take().await?;
         self.is_anothers = !is_ours;

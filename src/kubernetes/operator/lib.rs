@@ -1,5 +1,5 @@
-//! The operator: turns `MessageQueue`, `Topic` and `User` resources into Kubernetes objects and into what the broker's catalogue
-//! holds, and says in their status what is.
+//! The operator: turns `MessageQueue`, `Topic` and `User` resources into Kubernetes objects and entries of the broker's
+//! catalogue, and reports the actual state in their status.
 //!
 //! ```text
 //!   MessageQueue --> dereference --> validate --> plan --> build --> apply --> act --> status

@@ -1,6 +1,6 @@
-//! What brokers have of topics. Each cluster that has topics is followed by one task: it hears from one of the brokers when
-//! topics are not what they were, and has those looked at. However many topics there are, and however long nothing
-//! happens, the API server is asked nothing.
+//! Watches the state of topics in the brokers. For each cluster that has topics, one task long-polls a broker and
+//! triggers reconciles of the topics that changed. While nothing happens this makes no calls to the API server, however
+//! many topics there are.
 //!
 //! ```text
 //!   broker --pages of a list, when it changed--> follow --topics to be looked at--> reconciles
@@ -42,27 +42,27 @@ use crate::{
 /// How long a reconcile waits for a cluster that was not heard from yet.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How soon after an attempt the next one may be, and how long it is put off where all fail.
+/// The minimum and maximum delay between attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(700), Duration::from_secs(10));
 
-/// While topics are being declared, the next list is put off for so many times as long as the last one took: else thousands of them
-/// would be listed without a pause, by the operator and the brokers that are to make them.
+/// While topics are being declared, the next list is delayed by this multiple of the last list's duration. Otherwise
+/// the operator and the brokers would list thousands of topics nonstop while they should be creating them.
 const REST: u32 = 8;
 
-/// What a reconcile was told itself, a list says nothing of that may be older.
+/// For this long, a broker's direct answer to a reconcile overrides lists, which may be older.
 const OWN_WORD: Duration = Duration::from_secs(2);
 
-/// Topics that wait to be looked at, at most; who finds more waits with them.
+/// The capacity of the channel of topics to reconcile. Senders wait when it is full.
 const WAITING: usize = 1024;
 
-/// The base URL of a pod's admin API; none where the pod has no address.
+/// Returns the base URL of a pod's admin API, or `None` if the pod has no address.
 pub(crate) fn admin_url(pod: &Pod) -> Option<String> {
     let ip = pod.status.as_ref()?.pod_ip.as_deref()?;
     Some(if ip.contains(':') { format!("https://[{ip}]:{ADMIN_PORT}") } else { format!("https://{ip}:{ADMIN_PORT}") })
 }
 
-/// A client of the broker at this URL. The token is told to nobody who does not show a certificate of the cluster's own
-/// authority: whoever has the token may do everything.
+/// Creates a client for the broker at `url`. The token grants full access, so it is sent only to a server that presents
+/// a certificate from the cluster's own CA.
 pub(crate) fn admin_client(url: &str, token: &str, trust: &Trust) -> Result<AdminClient, ClientError> {
     let client = AdminClient::over_tls(url, token, trust)?.wary();
     #[cfg(test)]
@@ -70,7 +70,7 @@ pub(crate) fn admin_client(url: &str, token: &str, trust: &Trust) -> Result<Admi
     Ok(client)
 }
 
-/// Whom the operator takes for a broker of a cluster: whoever shows a certificate of its own authority.
+/// Builds the TLS trust for a cluster: any server with a certificate from its own CA counts as one of its brokers.
 pub(crate) fn trust(authority: &Secret, cluster: &str, namespace: &str) -> Option<Trust> {
     let authorities = secret_text(authority, CA_FILE)?;
     Trust::new(authorities.as_bytes(), &names::internal_name(cluster, namespace)).ok()
@@ -85,7 +85,7 @@ pub(crate) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
 /// Namespace and name of a cluster.
 pub(crate) type ClusterKey = (String, String);
 
-/// The clusters that have topics.
+/// The topic watches, one for each cluster that has topics.
 pub(crate) struct Links {
     client: Client,
     clusters: Resources<MessageQueue>,
@@ -95,30 +95,30 @@ pub(crate) struct Links {
     look: mpsc::Sender<ObjectRef<Topic>>,
 }
 
-/// A cluster that is followed.
+/// The topic watch of one cluster.
 struct Followed {
     known: Mutex<Known>,
-    /// Something is known of it: its topics, or why not.
+    /// Set once there is a result: the topics, or the reason why they are unknown.
     heard: watch::Sender<bool>,
-    /// Somebody wants to know who was told nothing yet.
+    /// Signals that a reconcile is waiting for a result.
     wanted: Notify,
 }
 
 /// What is known of a cluster.
 #[derive(Default)]
 struct Known {
-    /// A broker that answered last.
+    /// The client of the broker that answered last.
     client: Option<AdminClient>,
-    /// Why none answers.
+    /// Why no broker answers.
     silence: String,
-    /// Of the last list.
+    /// The version of the last list.
     version: Option<String>,
     topics: BTreeMap<TopicName, Arc<TopicView>>,
-    /// When a reconcile was told of a topic last, and not by a list.
+    /// When a reconcile last got a direct answer about each topic, as opposed to a list.
     own: HashMap<TopicName, Instant>,
 }
 
-/// The part of a list that is after this topic, or begins with the first one, and ends with that one, or with the last one.
+/// The range of one page of a list: from `after` (exclusive) to `last` (inclusive). `None` leaves that end open.
 #[derive(Default)]
 struct Part {
     after: Option<TopicName>,
@@ -140,19 +140,20 @@ impl Followed {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All of a broker's list was taken.
+    /// Records that a broker's list was read completely.
     fn heard_of(&self, client: AdminClient, version: String) {
         let mut known = self.known();
         known.silence.clear();
         known.client = Some(client);
-        // Else the next list is not waited for, and says what this one may have said too early.
+        // After recent direct answers, keep no version. The next list then returns without waiting, and repeats what
+        // may have been ignored in this one.
         known.version = known.own.is_empty().then_some(version);
         drop(known);
         self.heard.send_replace(true);
     }
 }
 
-/// A broker that answers, and what it has of a topic.
+/// A responsive broker, and its view of a topic.
 #[derive(Clone)]
 pub(crate) struct Link {
     pub(crate) client: AdminClient,
@@ -160,7 +161,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// A link for tests of what is decided, not of what is called.
+    /// Returns a link for tests that check decisions and make no calls.
     #[cfg(test)]
     pub(crate) fn to_nobody(view: Option<TopicView>) -> Self {
         Self { client: AdminClient::new("http://127.0.0.1:9", "token").unwrap(), view: view.map(Arc::new) }
@@ -168,7 +169,7 @@ impl Link {
 }
 
 impl Links {
-    /// Also gives the topics that are to be looked at, as they come.
+    /// Also returns the stream of topics to reconcile.
     pub(crate) fn new(
         client: Client,
         clusters: Resources<MessageQueue>,
@@ -178,13 +179,13 @@ impl Links {
         (Self { client, clusters, topics, followed: Mutex::default(), look }, looked_at)
     }
 
-    /// A broker of a topic's cluster, and what it has of the topic; else why none answers.
+    /// Returns a broker of the topic's cluster with its view of the topic, or the reason why no broker answers.
     pub(crate) async fn to(self: &Arc<Self>, topic: &CheckedTopic) -> Result<Link, String> {
         let followed = self.followed(topic);
         let mut heard = followed.heard.subscribe();
-        // One that is silent may answer by now.
+        // An unresponsive cluster may have recovered by now.
         followed.wanted.notify_one();
-        // Where that ends without an answer, what is known says why.
+        // On a timeout, the known state provides the reason.
         let _ = timeout(PATIENCE, heard.wait_for(|heard| *heard)).await;
         let known = followed.known();
         match &known.client {
@@ -194,12 +195,12 @@ impl Links {
         }
     }
 
-    /// What the brokers were last heard to have of a topic.
+    /// Returns the brokers' last known view of `topic`.
     pub(crate) fn view_of(self: &Arc<Self>, topic: &CheckedTopic) -> Option<Arc<TopicView>> {
         self.followed(topic).known().topics.get(&key_of(topic)).cloned()
     }
 
-    /// What the brokers have of the other topics that declare a queue of this one.
+    /// Returns the brokers' views of the other topics that declare one of the queues of `topic`.
     pub(crate) fn sharing_queues(self: &Arc<Self>, topic: &CheckedTopic) -> Vec<Arc<TopicView>> {
         let wanted: BTreeSet<&String> = topic.queues.iter().map(|queue| &queue.name).collect();
         let followed = self.followed(topic);
@@ -212,7 +213,7 @@ impl Links {
         sharing.map(|(_, view)| Arc::clone(view)).collect()
     }
 
-    /// What a broker answered who declared or removed a topic.
+    /// Records a broker's answer to declaring or removing `topic`.
     pub(crate) fn learn(self: &Arc<Self>, topic: &CheckedTopic, view: Option<TopicView>) {
         let followed = self.followed(topic);
         let mut known = followed.known();
@@ -224,16 +225,16 @@ impl Links {
         }
     }
 
-    /// A topic was declared, and had these queues before. Others that name one which it has given up are looked at now, and not
-    /// after their pause: where it was empty it may be gone, until they make it anew.
+    /// Called after `topic` was declared, with its previous view in `before`. Wakes the topics that name a queue it
+    /// gave up, without waiting for their backoff: if the queue was empty, it may be gone until they recreate it.
     pub(crate) async fn hand_over(&self, topic: &CheckedTopic, before: &TopicView) {
         let had = before.declaration.queues.iter().map(|queue| queue.name.as_str());
         let given_up: Vec<&str> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != *name)).collect();
         self.have_looked_at(wanting_queues(topic, &given_up, &self.topics)).await;
     }
 
-    /// A topic's exchange has come, or come back. Others that name it in their bindings are looked at now, and not after their
-    /// pause: their queues get nothing from it until then.
+    /// Called when the exchange of `topic` was created or recreated. Wakes the topics that bind to it, without waiting
+    /// for their backoff: their queues get nothing from it until they are reconciled.
     pub(crate) async fn announce_exchange(&self, topic: &CheckedTopic) {
         let waiting = self.topics.naming([topic.name.as_str()], |other| {
             is_neighbour(other, topic)
@@ -275,7 +276,7 @@ impl Links {
                         self.have_looked_at(self.topics_of(&key)).await;
                     }
                     sleep(first).await;
-                    // Ends early where somebody wants to know.
+                    // Ends early if a reconcile wants a result.
                     let _ = timeout(pause, followed.wanted.notified()).await;
                     pause = (pause * 2).min(last);
                 }
@@ -299,8 +300,9 @@ impl Links {
         }
     }
 
-    /// Takes the next list of a cluster's topics: from the broker that answered last, else from any. It comes in parts, so that
-    /// thousands of topics need little memory on either side. Returns how long it took from its first part on.
+    /// Fetches the next list of a cluster's topics from the broker that answered last, or else from any. The list is
+    /// paged, so that thousands of topics need little memory on either side. Returns the time taken since the first
+    /// page arrived.
     async fn hear(&self, key: &ClusterKey, followed: &Followed) -> Result<Duration, String> {
         let (known, version) = {
             let known = followed.known();
@@ -311,8 +313,8 @@ impl Links {
             Some(client) => client.topics_after(version, None).await.ok().map(|list| (client, list)),
             None => None,
         };
-        // One of an earlier build that was cut off since answers on, and can change nothing. Asked after the wait for its list, so
-        // that the API server is asked seldom while no broker is ready.
+        // A broker of an earlier build keeps answering when partitioned, but can change nothing. Check readiness after
+        // the long poll, so that the API server is rarely called while no broker is ready.
         let is_unready = match &answered {
             Some((client, _)) => client.ready().await.is_ok_and(|ready| !ready),
             None => false,
@@ -347,7 +349,7 @@ impl Links {
         Ok(began.elapsed())
     }
 
-    /// Takes what a broker has of a part of the list, and gives the topics that are to be looked at.
+    /// Stores one page of a broker's list. Returns the topics to reconcile.
     fn take(
         &self,
         key: &ClusterKey,
@@ -371,7 +373,7 @@ impl Links {
         topics
     }
 
-    /// Notes that no broker answers; whether one did before.
+    /// Records that no broker answers. Returns whether one did before.
     fn fall_silent(&self, followed: &Followed, silence: String) -> bool {
         let answered = {
             let mut known = followed.known();
@@ -383,7 +385,8 @@ impl Links {
     }
 }
 
-/// A broker that answers and is of the cluster with this id, and its answer. A cluster without an id has none.
+/// Finds a broker of cluster `id` that answers `ask`, and returns its client and answer. A cluster without an id has no
+/// brokers.
 pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
     kubernetes: &Client,
     key: &ClusterKey,
@@ -394,7 +397,7 @@ pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
     Ok((client, answer))
 }
 
-/// The same, and that broker's pod.
+/// Like `find`, but also returns the broker's pod.
 pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
     kubernetes: &Client,
     (namespace, cluster): &ClusterKey,
@@ -420,7 +423,7 @@ pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
         .list(&ListParams::default().labels(&names::selector_text(cluster)))
         .await
         .map_err(|source| ReconcileError::Read { what: format!("the pods of {cluster}"), source })?;
-    // One that is cut off from the others refuses, or answers with what it knew, and can change nothing.
+    // Try ready pods first. A partitioned broker refuses or answers with stale data, and can change nothing.
     pods.items.sort_by_key(|pod| !is_ready(pod));
     let mut reason = None;
     let is_ours = |pod: &&Pod| own_brokers::ordinal(pod, cluster, set.as_deref()).is_some();
@@ -441,13 +444,15 @@ pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
 }
 
 impl Known {
-    /// Takes a part of a list, but for what is known better; gives what was known of that part before.
+    /// Stores one page of a list, except for topics with a recent direct answer. Returns the previous views in the
+    /// page's range.
     fn take(&mut self, part: &Part, views: Vec<TopicView>) -> BTreeMap<TopicName, Arc<TopicView>> {
         self.own.retain(|_, at| at.elapsed() < OWN_WORD);
         let before: BTreeMap<_, _> = self.topics.extract_if(.., |name, _| part.has(name)).collect();
         for view in views {
             let name = name_of(&view);
-            // What is as it was stays where it is in memory; and what was read has room for more than it holds, a copy has not.
+            // Reuse the allocation of an unchanged view. Clone a changed one, to shed the spare capacity left by
+            // deserialization.
             let same = before.get(&name).filter(|before| ***before == view).cloned();
             self.topics.insert(name, same.unwrap_or_else(|| Arc::new(view.clone())));
         }
@@ -478,7 +483,7 @@ pub(crate) enum LinkError {
     Reconcile(#[from] ReconcileError),
 }
 
-/// Why nobody of a cluster answers.
+/// Why no broker of a cluster answers.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Silence {
     #[error("{cluster} has no pod that runs yet")]

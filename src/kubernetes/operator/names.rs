@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use ferrymq_api::Cluster;
 
-/// No cluster has more brokers, whatever a claim's name, a StatefulSet, a status or a broker says: something is made in memory for
-/// each. A spec has 99 at most; the rest is for those that came in while somebody had scaled the StatefulSet.
+/// The cap on a cluster's brokers, whatever a claim's name, a StatefulSet, a status or a broker says, because memory is
+/// allocated for each. A spec allows 99; the rest is for brokers that joined while somebody had scaled the StatefulSet.
 pub(crate) const MOST_BROKERS: u32 = 256;
 
-/// Who wrote a field, for server-side apply.
+/// The operator's field manager for server-side apply.
 pub(crate) const FIELD_MANAGER: &str = "ferrymq-operator";
 
-/// The finalizer of a `MessageQueue` whose volumes go with it.
+/// The finalizer of a `MessageQueue` whose volumes are deleted with it.
 pub(crate) const VOLUMES_FINALIZER: &str = "ferrymq.io/volumes";
 
 /// The finalizer of a `Topic`.
@@ -23,7 +23,7 @@ pub(crate) const USER_FINALIZER: &str = "ferrymq.io/user";
 /// On a Secret: it holds a password for users, and may be named in `passwordSecret`. `true` is the only value.
 pub(crate) const USER_PASSWORD_LABEL: &str = "ferrymq.io/user-password";
 
-/// On the Secret for a user's clients: its password was made after the brokers had been told the one of this version.
+/// On a user's client Secret: its password was generated after the brokers had received the password with this version.
 pub(crate) const MADE_AFTER_ANNOTATION: &str = "ferrymq.io/password-made-after";
 
 /// The finalizer of a `Backup`.
@@ -32,20 +32,21 @@ pub(crate) const BACKUP_FINALIZER: &str = "ferrymq.io/backup";
 /// On a `Backup` that was made by a schedule: the time that it was due, in seconds since 1970.
 pub(crate) const SCHEDULED_LABEL: &str = "ferrymq.io/scheduled";
 
-/// On a `Backup`: it is to be restored to see whether it can be. Another value asks for that again.
+/// On a `Backup`: requests verification by a test restore. A new value requests another.
 pub(crate) const VERIFY_ANNOTATION: &str = "ferrymq.io/verify";
 
-/// The container that restores a backup to see whether it can be.
+/// The container that verifies a backup by restoring it.
 pub(crate) const VERIFY_CONTAINER: &str = "verify";
 
-/// On a claim: the uid of the `MessageQueue` that it goes with, if that says `Delete` when it is deleted.
+/// On a claim: the uid of the `MessageQueue` that it is deleted with, if that one's policy is `Delete` at the time.
 pub(crate) const GOES_WITH_ANNOTATION: &str = "ferrymq.io/goes-with";
 
-/// On a claim whose volume was given, and goes with its `MessageQueue`: its own uid, once its broker has answered. A copy of the
-/// claim has another one.
+/// On a claim whose volume was provided and is deleted with its `MessageQueue`: the claim's own uid, set once its
+/// broker has answered. A copy of the claim has a different uid.
 pub(crate) const HEARD_ANNOTATION: &str = "ferrymq.io/heard-on";
 
-/// On a claim whose volume may be of another cluster: neither it nor another one goes with its `MessageQueue`.
+/// On a claim whose volume may belong to another cluster: neither this claim nor any other is deleted with its
+/// `MessageQueue`.
 pub(crate) const FOREIGN_ANNOTATION: &str = "ferrymq.io/may-be-foreign";
 
 /// The label that names a pod's cluster.
@@ -54,13 +55,15 @@ pub(crate) const CLUSTER_LABEL: &str = "ferrymq.io/cluster";
 /// Which state of the spec an object was built from.
 pub(crate) const INPUT_ANNOTATION: &str = "ferrymq.io/input";
 
-/// On a StatefulSet: how many pods the operator wrote, whatever somebody has scaled it to since.
+/// On a StatefulSet: the replica count that the operator wrote, even if somebody has scaled it since.
 pub(crate) const REPLICAS_ANNOTATION: &str = "ferrymq.io/replicas";
 
-/// On a StatefulSet: the revision that one broker tries, while pods are made of what brokers served with before.
+/// On a StatefulSet: the revision that one broker is trying, while pods are created from the revision that brokers
+/// served with before.
 pub(crate) const TRIED_ANNOTATION: &str = "ferrymq.io/tried";
 
-/// On a StatefulSet: a mark of the generation in which its template was last put back, and of what it was put back as.
+/// On a StatefulSet: a fingerprint of the generation in which its template was last reverted, and of what it was
+/// reverted to.
 pub(crate) const PUT_BACK_ANNOTATION: &str = "ferrymq.io/put-back";
 
 /// On a `MessageQueue`: the plan of restarts that somebody approved.
@@ -69,19 +72,20 @@ pub(crate) const APPROVED_ANNOTATION: &str = "ferrymq.io/approved-plan";
 /// On a `MessageQueue`, as `true`: nothing deletes the machines that its volumes lie on while no broker runs.
 pub(crate) const MACHINES_STAY_ANNOTATION: &str = "ferrymq.io/machines-stay";
 
-/// On the volume claim of a broker that was emptied and taken out of its cluster: that cluster.
+/// On the volume claim of a broker that was drained and removed from its cluster: identifies that cluster.
 pub(crate) const EMPTIED_ANNOTATION: &str = "ferrymq.io/emptied";
 
-/// On a StatefulSet's template of claims, and so on these: it was made while volumes were larger than was asked for.
+/// On a StatefulSet's claim template, and so on its claims: the template was created while volumes were larger than
+/// requested.
 pub(crate) const SHRINKS_ANNOTATION: &str = "ferrymq.io/made-to-shrink";
 
-/// On a claim, and on the template of claims: the size that the operator has asked of it, as a quantity.
+/// On a claim and on the claim template: the size that the operator requested, as a quantity.
 pub(crate) const ASKED_SIZE_ANNOTATION: &str = "ferrymq.io/asked-size";
 
-/// On a broker's pod: the file that it starts with.
+/// On a broker's pod: the configuration file that it starts with.
 pub(crate) const CONFIG_ANNOTATION: &str = "ferrymq.io/configuration";
 
-/// What an object was last written as.
+/// The fingerprint of an object as the operator last wrote it.
 pub(crate) const WRITTEN_ANNOTATION: &str = "ferrymq.io/written";
 
 /// The port of links between brokers.
@@ -93,7 +97,7 @@ pub(crate) const ADMIN_PORT: u16 = 7500;
 /// The port of the metrics, of brokers and of the operator.
 pub(crate) const METRICS_PORT: u16 = 9419;
 
-/// The names of the ports of a broker's pod that are no listener's.
+/// The names of the ports of a broker's pod that do not belong to a listener.
 pub(crate) const OWN_PORTS: [&str; 3] = ["link", "admin", "metrics"];
 
 /// Where a broker finds its configuration.
@@ -108,20 +112,20 @@ pub(crate) const TOKEN_DIRECTORY: &str = "/etc/ferrymq-token";
 /// The file of its token.
 pub(crate) const TOKEN_FILE: &str = "token";
 
-/// The volume, and the directory in a broker, of its certificate within the cluster.
+/// The volume and mount path of a broker's cluster-internal certificate.
 pub(crate) const INTERNAL_TLS_VOLUME: &str = "internal-tls";
 pub(crate) const INTERNAL_TLS_DIRECTORY: &str = "/etc/ferrymq-tls/internal";
 
-/// The volume, and the directory in a broker, of the certificate of its listeners.
+/// The volume and mount path of the certificate for a broker's listeners.
 pub(crate) const CLIENT_TLS_VOLUME: &str = "client-tls";
 pub(crate) const CLIENT_TLS_DIRECTORY: &str = "/etc/ferrymq-tls/clients";
 
 /// The volumes and directories of an archive in a broker.
 pub(crate) struct Archived {
-    /// What nobody else is to know.
+    /// The volume and mount path of the archive's secrets.
     pub(crate) secrets_volume: &'static str,
     pub(crate) secrets: &'static str,
-    /// The archive itself, where it is on a volume.
+    /// The archive itself, if it is on a volume.
     pub(crate) volume: &'static str,
     pub(crate) directory: &'static str,
 }
@@ -134,7 +138,7 @@ pub(crate) const ARCHIVE: Archived = Archived {
     directory: "/var/lib/ferrymq-archive",
 };
 
-/// What the cluster begins with.
+/// The archive that the cluster is restored from.
 pub(crate) const RESTORE: Archived = Archived {
     secrets_volume: "restore-secrets",
     secrets: "/etc/ferrymq-restore",
@@ -142,10 +146,10 @@ pub(crate) const RESTORE: Archived = Archived {
     directory: "/var/lib/ferrymq-restore",
 };
 
-/// Where it keeps its data.
+/// A broker's data directory.
 pub(crate) const DATA_DIRECTORY: &str = "/var/lib/ferrymq";
 
-/// The pod that restores a backup to see whether it can be.
+/// The pod that verifies a backup by restoring it.
 pub(crate) fn verification_pod(backup: &str) -> String {
     format!("{backup}-verify")
 }
@@ -158,8 +162,8 @@ pub(crate) fn client_service(cluster: &str) -> String {
     cluster.to_owned()
 }
 
-/// The Service of a listener that is reached from elsewhere: of all brokers, or of one. Names of listeners may begin and end
-/// with numbers: the broker's is where it cannot be taken for a part of one.
+/// The Service of an exposed listener, for all brokers or for one. Listener names may begin and end with digits, so the
+/// broker's ordinal is placed where it cannot be mistaken for part of one.
 pub(crate) fn exposed_service(cluster: &str, listener: &str, broker: Option<u32>) -> String {
     match broker {
         Some(ordinal) => format!("{cluster}-ext{ordinal}-{listener}"),
@@ -167,7 +171,7 @@ pub(crate) fn exposed_service(cluster: &str, listener: &str, broker: Option<u32>
     }
 }
 
-/// All Services of a listener that is reached from elsewhere, each with the broker that it is of.
+/// All Services of an exposed listener, each with its broker, if any.
 pub(crate) fn exposed_services(
     cluster: &str,
     listener: &str,
@@ -203,32 +207,32 @@ pub(crate) fn token_secret(cluster: &str) -> String {
     format!("{cluster}-token")
 }
 
-/// The Secret of the authority that signs what brokers show each other.
+/// The Secret of the CA that signs the brokers' internal certificate.
 pub(crate) fn internal_authority(cluster: &str) -> String {
     format!("{cluster}-internal-ca")
 }
 
-/// The Secret of what brokers show each other.
+/// The Secret of the certificate that brokers present to each other.
 pub(crate) fn internal_certificate(cluster: &str) -> String {
     format!("{cluster}-internal-tls")
 }
 
-/// The Secret of the authority that signs what clients are shown, where the operator makes it.
+/// The Secret of the CA that signs the client-facing certificate, if the operator issues it.
 pub(crate) fn client_authority(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
-/// The Secret of what clients are shown, where the operator makes it.
+/// The Secret of the client-facing certificate, if the operator issues it.
 pub(crate) fn client_certificate(cluster: &str) -> String {
     format!("{cluster}-tls")
 }
 
-/// The Secret of what clients are shown, and the Certificate that it is made for, where cert-manager makes it.
+/// The Secret of the client-facing certificate, and its Certificate resource, if cert-manager issues it.
 pub(crate) fn issued_certificate(cluster: &str) -> String {
     format!("{cluster}-tls-issued")
 }
 
-/// What the certificates are for that brokers show each other, and the operator.
+/// The name in the certificates that brokers present to each other and to the operator.
 pub(crate) fn internal_name(cluster: &str, namespace: &str) -> String {
     format!("{}.{namespace}.svc", nodes_service(cluster))
 }
@@ -249,8 +253,8 @@ pub(crate) fn claim(cluster: &str, ordinal: u32) -> String {
     format!("data-{cluster}-{ordinal}")
 }
 
-/// Whether it is safe to ask the API server for an object of this name. The client puts a name into its URL as it is: one that
-/// somebody has written can make a list or a watch of a read, or lead elsewhere. No Secret, Service or claim has such a name.
+/// Whether `name` is safe to request from the API server. The client puts names into the URL unescaped, so a crafted
+/// one can turn a read into a list or a watch, or point elsewhere. No Secret, Service or claim has such a name.
 pub(crate) fn is_plain(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
@@ -268,12 +272,12 @@ pub(crate) fn selector(cluster: &str) -> BTreeMap<String, String> {
         .into()
 }
 
-/// The same, as text.
+/// The pod selector as a string.
 pub(crate) fn selector_text(cluster: &str) -> String {
     selector(cluster).into_iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
-/// The labels of all that a cluster has.
+/// The labels on all objects of a cluster.
 pub(crate) fn labels(cluster: &Cluster) -> BTreeMap<String, String> {
     let mut labels = selector(&cluster.name);
     for (key, value) in [

@@ -1,4 +1,4 @@
-//! Kinds of objects that the operator owns; whether what is there is what is wanted.
+//! The kinds of objects that the operator owns, and the comparison of their desired and actual state.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ const QUANTITIES: [&str; 4] = ["requests", "limits", "sizeLimit", "divisor"];
 pub(crate) enum Kind {
     ServiceAccount,
     Secret,
-    /// Of cert-manager.
+    /// A cert-manager Certificate.
     Certificate,
     ConfigMap,
     Service,
@@ -58,7 +58,7 @@ impl Kind {
         }
     }
 
-    /// Whether brokers' pods cannot be made, or not as they should be, without it.
+    /// Whether broker pods need this kind in order to be created correctly.
     pub(crate) fn carries_pods(self) -> bool {
         match self {
             Self::ServiceAccount | Self::Secret | Self::ConfigMap | Self::StatefulSet => true,
@@ -93,7 +93,7 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    /// An object, with the mark of what it was written as.
+    /// Serializes `object` and annotates it with its fingerprint.
     pub(crate) fn new(kind: Kind, name: String, object: &impl Serialize) -> Result<Self, ReconcileError> {
         let mut value = serde_json::to_value(object)
             .map_err(|source| ReconcileError::Serialize { what: format!("{} {name}", kind.as_str()), source })?;
@@ -113,8 +113,8 @@ impl Object {
     }
 }
 
-/// A Secret with only the names of its keys: who sees its mark must not be able to try passwords against it. That a value has
-/// changed is seen by [`is_there`].
+/// Returns a Secret with its values removed, so that nobody can test passwords against its fingerprint. [`is_there`]
+/// detects changed values.
 fn without_values(secret: &Value) -> Value {
     let mut secret = secret.clone();
     if let Some(data) = secret.get_mut("data").and_then(Value::as_object_mut) {
@@ -125,24 +125,24 @@ fn without_values(secret: &Value) -> Value {
     secret
 }
 
-/// Whether all that is wanted is there. What is there besides (defaults, status, other writers' fields) is no difference;
-/// what was wanted once and is no more shows in the mark of what was written.
+/// Whether `there` contains everything in `wanted`. Extra fields (defaults, status, other writers' fields) are ignored.
+/// A field that is no longer wanted is detected through the fingerprint annotation.
 pub(crate) fn is_there(wanted: &Value, there: &Value) -> bool {
     Compared::AsWritten.is_there(wanted, there)
 }
 
-/// What texts and lists are compared as: that depends on the field that they are in.
+/// How strings and lists are compared, which depends on the enclosing field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compared {
     AsWritten,
-    /// The API server writes them in its own way.
+    /// By value, because the API server normalizes quantities.
     AsQuantities,
-    /// As written, and a list may have more items, in any order: others add theirs, and applying leaves them.
+    /// As written, but a list may have extra items in any order: other writers add theirs, and an apply keeps them.
     AmongOthers,
 }
 
 impl Compared {
-    /// What those are compared as that are in a field of this name.
+    /// Returns the comparison for the values inside `field`.
     pub(crate) fn below(self, field: &str) -> Self {
         match field {
             "ownerReferences" => Self::AmongOthers,
@@ -151,7 +151,7 @@ impl Compared {
         }
     }
 
-    /// Whether all that is wanted is there, as [`is_there`] has it.
+    /// Whether `there` contains everything in `wanted`; see [`is_there`].
     pub(crate) fn is_there(self, wanted: &Value, there: &Value) -> bool {
         match (wanted, there) {
             (Value::Object(wanted), Value::Object(there)) => wanted.iter().all(|(key, wanted)| match there.get(key) {
@@ -173,7 +173,7 @@ impl Compared {
     }
 }
 
-/// Whether the API server leaves a value out: most of its fields are written only where they are not their type's zero.
+/// Whether the API server omits `value`: it omits most fields that have their type's zero value.
 fn is_nothing(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -185,14 +185,14 @@ fn is_nothing(value: &Value) -> bool {
     }
 }
 
-/// Where what is wanted is not what is there: the path of the first such field.
+/// Returns the path of the first field in which `there` differs from `wanted`.
 pub(crate) fn difference(wanted: &Value, there: &Value) -> Option<String> {
     if is_there(wanted, there) {
         return None;
     }
     let mut path = Vec::new();
     let (mut wanted, mut there, mut compared) = (wanted, there, Compared::AsWritten);
-    // As deep as the JSON is, which its parser bounds.
+    // The loop is bounded by the depth of the JSON, which the parser limits.
     loop {
         let differs = match (wanted, there) {
             (Value::Object(wanted), Value::Object(there)) => wanted
@@ -214,32 +214,32 @@ pub(crate) fn difference(wanted: &Value, there: &Value) -> Option<String> {
     }
 }
 
-/// Who else writes to an object, as far as it says so.
+/// Returns the other field managers that an object lists.
 pub(crate) fn other_writers(there: &Value) -> BTreeSet<String> {
     of_others(there).filter_map(|entry| entry.get("manager")?.as_str().map(str::to_owned)).collect()
 }
 
-/// The entries of an object's `managedFields` of others, but for those of its status.
+/// Returns the `managedFields` entries of other managers, except those for the status.
 pub(crate) fn of_others(there: &Value) -> impl Iterator<Item = &Value> {
     entries(there).filter(|entry| entry.get("manager").is_some_and(|manager| manager != FIELD_MANAGER))
 }
 
-/// The entries of an object's `managedFields`, but for those of its status.
+/// Returns an object's `managedFields` entries, except those for the status.
 pub(crate) fn entries(there: &Value) -> impl Iterator<Item = &Value> {
     let fields = there.pointer("/metadata/managedFields").and_then(Value::as_array).into_iter().flatten();
     fields.filter(|entry| entry.get("subresource").is_none_or(|part| part == ""))
 }
 
-/// Who controls an object, where somebody does.
+/// Returns an object's controlling owner, if any.
 pub(crate) fn controller(object: &impl ResourceExt) -> Option<&OwnerReference> {
     object.owner_references().iter().find(|owner| owner.controller == Some(true))
 }
 
-/// A short mark that is the same for the same content, in every version of the operator: FNV-1a, 64 bits.
+/// Returns a short content hash that is stable across operator versions: FNV-1a, 64 bits.
 pub(crate) fn fingerprint(value: &Value) -> String {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     let mut text = String::new();
-    // A string takes all that is written.
+    // Writing to a string cannot fail.
     let _ = write_in_order(value, &mut text);
     for byte in text.bytes() {
         hash ^= u64::from(byte);
@@ -248,7 +248,7 @@ pub(crate) fn fingerprint(value: &Value) -> String {
     format!("{hash:016x}")
 }
 
-/// JSON with the fields of every object in the order of their names, whatever order they were put in.
+/// Writes JSON with every object's fields sorted by name, regardless of insertion order.
 fn write_in_order(value: &Value, text: &mut String) -> fmt::Result {
     let comma = |place: usize| if place == 0 { "" } else { "," };
     match value {

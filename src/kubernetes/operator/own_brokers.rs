@@ -1,7 +1,8 @@
-//! Which brokers are a cluster's own, for everybody who tells them something. Pure.
+//! Decides which brokers belong to a cluster, for all code that calls them. Pure.
 //!
-//! Kubernetes says only where to look. A pod is a broker if it shows a certificate of the cluster's authority, and is told nothing
-//! before, not even the token; and it is this cluster's if it says that it belongs to the one that the status has recorded.
+//! Kubernetes only says where to look. A pod counts as a broker once it presents a certificate from the cluster's CA;
+//! until then it is sent nothing, not even the token. It belongs to this cluster if it reports the cluster id recorded
+//! in the status.
 
 use ferrymq_api::MessageQueue;
 use k8s_openapi::api::core::v1::Pod;
@@ -9,8 +10,8 @@ use kube::ResourceExt;
 
 use crate::{names, objects::controller};
 
-/// The ordinal of a pod with the cluster's labels, where it may be a broker; `set` is the uid of the StatefulSet, where there is
-/// one. A pod that nobody controls is between two StatefulSets: the next one takes it by its name.
+/// Returns the ordinal of a pod with the cluster's labels, if the pod may be a broker. `set` is the uid of the
+/// StatefulSet, if any. A pod without a controller is between two StatefulSets: the next one adopts it by name.
 pub(crate) fn ordinal(pod: &Pod, cluster: &str, set: Option<&str>) -> Option<u32> {
     let may_be = controller(pod).is_none_or(|owner| Some(owner.uid.as_str()) == set);
     names::ordinal(cluster, &pod.name_any()).filter(|_| may_be)

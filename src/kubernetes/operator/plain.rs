@@ -1,9 +1,9 @@
-//! JSON that others wrote, read as it stands. `Value` does not do that: it takes an object whose first key is
-//! `$serde_json::private::RawValue` for one of its own, and fails where that holds no JSON; where it does, that is
-//! unpacked, however often it is nested. Types of Kubernetes have a `Value` within, so for them the key is changed beforehand.
+//! Parses untrusted JSON literally, which `Value` does not: it treats an object whose first key is
+//! `$serde_json::private::RawValue` as an internal marker. It fails if the content is not JSON, and otherwise unpacks
+//! it, however deeply nested. Kubernetes types contain a `Value`, so for them the key is altered before parsing.
 //!
-//! Nor is JSON read deeper than 128 levels, or a time after 9999-12-30T22:00Z or before the year 0; whoever may write an object
-//! can put either into its `managedFields`.
+//! Parsing also fails on more than 128 levels of nesting, and on a time after 9999-12-30T22:00Z or before the year 0.
+//! Anyone who can write an object can put either into its `managedFields`.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -15,22 +15,22 @@ use serde::{
 use serde_json::{Map, Value};
 
 const SIGN: &str = "$serde_json::private::RawValue";
-/// Objects and arrays of this level are read as empty ones. Nothing that means anything is nested so deep.
+/// Objects and arrays at this depth are read as empty. No meaningful data is nested so deep.
 const DEEPEST: usize = 100;
-/// How a time begins in `managedFields`, as the API server writes it.
+/// The prefix of a time in `managedFields`, as the API server writes it.
 const TIME: &[u8] = br#""time":""#;
-/// What one is read as that is too late or too early. The API server writes none that is shorter.
+/// The replacement for an out-of-range time. The API server never writes a shorter time.
 const OTHER_TIME: &[u8] = br#""9999-01-01T00:00:00Z""#;
 
-/// A text that others may have written, where it is such JSON.
+/// Parses untrusted `text`. Returns `None` if it is not valid JSON for `T`.
 pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
     let mut json = text.as_bytes().to_vec();
     change_signs(&mut json);
     serde_json::from_slice(&json).ok()
 }
 
-/// The same client, in whose answers no key is that sign and nothing is too deep or too late. Not for watches: each answer is read
-/// to its end first.
+/// Wraps `client` so that responses contain no `SIGN` key, excessive nesting or out-of-range time. Not for watches: it
+/// buffers each response completely.
 pub(crate) fn readable(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let ask = move |request: http::Request<Body>| {
@@ -46,9 +46,10 @@ pub(crate) fn readable(client: Client) -> Client {
     Client::new(tower::service_fn(ask), namespace)
 }
 
-/// Gives each key that is the sign another last character, also where it is written with escapes.
+/// Changes the last character of each key that equals `SIGN`, even if the key is written with escapes.
 fn change_signs(json: &mut [u8]) {
-    // Hardly any has the sign, or an escape that it can be written with: that is quicker to tell than where its keys are.
+    // Fast path: hardly any document contains `SIGN` or an escape that could spell it, and checking that is quicker
+    // than finding the keys.
     if str::from_utf8(json).is_ok_and(|json| !json.contains(SIGN) && !json.contains("\\u")) {
         return;
     }
@@ -60,14 +61,14 @@ fn change_signs(json: &mut [u8]) {
             && after.trim_ascii_start().starts_with(b":")
             && serde_json::from_slice::<String>(text).is_ok_and(|key| key == SIGN)
         {
-            // A digit, as it may be the end of an escape.
+            // Use a digit, because this byte may be the end of an escape.
             passed[end - 1] = b'0';
         }
         rest = after;
     }
 }
 
-/// Puts spaces in place of what is in objects and arrays of the level [`DEEPEST`], and replaces times that cannot be read.
+/// Blanks the contents of objects and arrays at depth [`DEEPEST`], and replaces times that cannot be parsed.
 fn bring_within_bounds(json: &mut [u8]) {
     let (mut level, mut begin, mut at) = (0_usize, 0, 0);
     while let Some(&byte) = json.get(at) {
@@ -96,8 +97,8 @@ fn bring_within_bounds(json: &mut [u8]) {
     }
 }
 
-/// Puts [`OTHER_TIME`] in place of the first text, where that is a time of the last two days, or of a year that has not four
-/// digits. Any other stays: a `restoreFrom.time` of 30 February has to be refused.
+/// Replaces the first string with [`OTHER_TIME`] if it is a time in the last two days of 9999, or its year does not
+/// have four digits. Any other time stays: a `restoreFrom.time` of 30 February must be refused.
 fn replace_unreadable_time(json: &mut [u8]) {
     let Some((begin, end)) = first_text(json) else { return };
     let text = &mut json[begin..=end];
@@ -110,7 +111,7 @@ fn replace_unreadable_time(json: &mut [u8]) {
     }
 }
 
-/// Where the quotes around the first text are.
+/// Returns the positions of the quotes around the first string.
 fn first_text(json: &[u8]) -> Option<(usize, usize)> {
     let begin = json.iter().position(|byte| *byte == b'"')?;
     let mut end = begin + 1;
@@ -123,7 +124,7 @@ fn first_text(json: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
-/// The fields of an object, whatever keys there are in them.
+/// Deserializes the fields of an object without treating any key specially.
 pub(crate) fn fields<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Map<String, Value>, D::Error> {
     let fields = BTreeMap::<String, Plain>::deserialize(deserializer)?;
     Ok(fields.into_iter().map(|(key, Plain(value))| (key, value)).collect())

@@ -1,4 +1,5 @@
-//! `/livez` and `/readyz`, and at a port of its own `/metrics`: one request a connection, bounded in size and time.
+//! Serves `/livez` and `/readyz`, and `/metrics` on a separate port. One request per connection, bounded in size and
+//! time.
 
 use std::{
     net::SocketAddr,
@@ -22,7 +23,8 @@ use crate::{
     metrics::{CONTENT, Metrics},
 };
 
-/// The longest that a client may take to send its request, and to take the answer but for what the system keeps of it.
+/// How long a client may take to send its request, and to read the part of the response that the kernel does not
+/// buffer.
 const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
@@ -40,7 +42,7 @@ impl Readiness {
     }
 }
 
-/// What is said to a request.
+/// An HTTP response.
 struct Answer {
     status: &'static str,
     content: &'static str,
@@ -100,7 +102,7 @@ async fn accept(listener: TcpListener, answer: impl Fn(&str) -> Answer + Clone +
         tokio::spawn(async move {
             let (accepted, socket) = Accepted::new(socket);
             let served = async {
-                // Who asks and does not wait for the answer has none.
+                // Ignore errors: a client that does not wait gets no response.
                 let _ = say(socket, answer).await;
                 accepted.drain().await;
             };

@@ -1,21 +1,21 @@
-//! Quantities of Kubernetes, by what they are worth. The API server writes them in its own way: `0.5` as `500m`, `1000m` as `1`,
-//! and `1024Mi` as `1Gi`.
+//! Compares Kubernetes quantities by value. The API server normalizes them: `0.5` to `500m`, `1000m` to `1`, and
+//! `1024Mi` to `1Gi`.
 
-/// Whether two texts are the same quantity, to a thousandth: Kubernetes rounds requests and limits up to that. What is none is
-/// only the same as the same text.
+/// Whether two strings are the same quantity to a thousandth, which Kubernetes rounds requests and limits up to. A
+/// string that is not a quantity equals only itself.
 pub(crate) fn are_same(one: &str, other: &str) -> bool {
     let thousandths = |text: &str| billionths(text).map(|worth| worth.div_ceil(1_000_000));
     one == other || thousandths(one).is_some_and(|worth| thousandths(other) == Some(worth))
 }
 
-/// How many bytes a quantity is that was read from Kubernetes, where `1.2Gi` is `1288490188800m`. A fraction of a byte is rounded
-/// up, as in the size of a spec: else a volume of that size would never be as large as it is to be.
+/// Converts a quantity read from Kubernetes, which writes `1.2Gi` as `1288490188800m`, to bytes. Rounds a fraction up,
+/// as for the size in a spec. Otherwise such a volume would never reach its desired size.
 pub(crate) fn bytes(text: &str) -> Option<u64> {
     u64::try_from(billionths(text)?.div_ceil(1_000_000_000)).ok()
 }
 
-/// What a quantity is worth: Kubernetes rounds up to billionths. None where the text is no quantity, is negative, or is more
-/// than can be counted.
+/// Returns a quantity in billionths, rounded up as Kubernetes does. `None` if `text` is not a quantity, is negative, or
+/// overflows.
 fn billionths(text: &str) -> Option<u128> {
     let text = text.strip_prefix('+').unwrap_or(text);
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -28,7 +28,7 @@ fn billionths(text: &str) -> Option<u128> {
     if power < 0 { Some(worth.div_ceil(scale)) } else { worth.checked_mul(scale) }
 }
 
-/// What a unit multiplies by: a factor, and a power of ten.
+/// Returns a unit's multiplier as a factor and a power of ten.
 fn unit_of(unit: &str) -> Option<(u128, i32)> {
     let binary = |power: u32| Some((1_u128 << (10 * power), 0));
     match unit {

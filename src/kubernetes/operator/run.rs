@@ -1,4 +1,4 @@
-//! The operator as a process: probes, the lease, and the controllers while it has that.
+//! The operator process: runs the probes and the leader election, and the controllers while it holds the lease.
 
 use std::time::Duration;
 
@@ -16,20 +16,20 @@ use crate::{
     settings::Settings,
 };
 
-/// The longest that it may take to reach the API server.
+/// The timeout for connecting to the API server.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// The longest that an answer may be waited for: a webhook may take 30 s of that for itself, and usually takes 10.
+/// The timeout for a response. A webhook alone may take 30 s of it, and usually takes 10.
 const CALL: Duration = Duration::from_secs(30);
 
-/// The longest silence of a watch, which the API server ends after 290 s.
+/// The read timeout of a watch. The API server ends a watch after 290 s.
 const WATCH: Duration = Duration::from_secs(330);
 
 /// Runs the operator until it is asked to stop (SIGTERM, SIGINT), or cannot go on. A TLS provider must be installed.
 ///
 /// # Errors
 ///
-/// [`OperatorError`] where it cannot start, or has lost its lease; Kubernetes starts it again.
+/// [`OperatorError`] if it cannot start or has lost its lease. Kubernetes then restarts it.
 pub fn run(settings: Settings) -> LocalBoxFuture<'static, Result<(), OperatorError>> {
     Box::pin(connect_and_work(settings))
 }
@@ -54,17 +54,17 @@ async fn connect_and_work(settings: Settings) -> Result<(), OperatorError> {
     }
 }
 
-/// What asks the API server.
+/// The clients of the API server.
 #[derive(Clone)]
 pub(crate) struct Clients {
-    /// What is answered at once.
+    /// For requests that are answered at once.
     pub(crate) calls: Client,
     /// Watches, which are silent for as long as nothing happens.
     pub(crate) watches: Client,
 }
 
-/// A client whose answers are waited for as long as that. One call is one request: what fails is tried again by whoever
-/// asked, later each time, and by nothing below.
+/// Returns `config` with `answer` as its read timeout. Disables the client's own retries: the caller retries with
+/// backoff.
 fn bounded(config: &Config, answer: Duration) -> Config {
     let mut config = config.clone();
     config.connect_timeout = Some(CONNECT);
@@ -81,7 +81,7 @@ async fn work(
     readiness: Readiness,
     metrics: Metrics,
 ) -> Result<(), OperatorError> {
-    // One that waits for the lease is ready too: it takes over as soon as it may.
+    // An operator that waits for the lease is ready too: it takes over as soon as it can.
     readiness.set();
     let Some(lease) = settings.lease.clone() else {
         tokio::select! {

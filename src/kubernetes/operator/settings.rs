@@ -1,4 +1,4 @@
-//! What the operator is started with.
+//! The operator's startup settings.
 
 use std::{
     collections::BTreeSet,
@@ -8,20 +8,20 @@ use std::{
 
 use crate::names::METRICS_PORT;
 
-/// What the operator is started with.
+/// The operator's startup settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// The image of brokers whose `MessageQueue` names none.
     pub broker_image: String,
-    /// When that image is pulled, where a `MessageQueue` says nothing of it; Kubernetes' own default where there is none.
+    /// The pull policy for that image if a `MessageQueue` sets none. `None` means the Kubernetes default.
     pub broker_image_pull_policy: Option<String>,
-    /// The only namespaces to look after; all of them where there are none.
+    /// The namespaces to manage. Empty means all.
     pub namespaces: Vec<String>,
     /// Where `/livez` and `/readyz` are served.
     pub probe_address: SocketAddr,
     /// Where `/metrics` is served.
     pub metrics_address: SocketAddr,
-    /// The Lease that only one of several operators holds; none where this one is known to be the only one.
+    /// The Lease for leader election. `None` if this operator is known to be the only one.
     pub lease: Option<LeaseSettings>,
 }
 
@@ -32,14 +32,14 @@ pub struct LeaseSettings {
     pub namespace: String,
     /// The Lease's name.
     pub name: String,
-    /// Who this operator is: the name of its pod.
+    /// This operator's identity: the name of its pod.
     pub holder: String,
 }
 
-/// Why there are no settings.
+/// Why the settings could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// A variable that must be there is not.
+    /// A required variable is not set.
     #[error("the environment variable {name} is not set; the chart sets it to {meaning}")]
     Missing {
         /// The variable.
@@ -47,12 +47,12 @@ pub enum SettingsError {
         /// What it should be.
         meaning: &'static str,
     },
-    /// A variable is not what it should be.
+    /// A variable has an invalid value.
     #[error("the environment variable {name} is '{value}', which is no {meaning}")]
     Invalid {
         /// The variable.
         name: &'static str,
-        /// What it is.
+        /// Its value.
         value: String,
         /// What it should be.
         meaning: &'static str,
@@ -102,7 +102,7 @@ impl Settings {
     }
 }
 
-/// Names that are separated by commas, each once.
+/// Splits a comma-separated list of names and removes duplicates.
 fn list(names: &str) -> Vec<String> {
     let names = names.split(',').map(str::trim).filter(|name| !name.is_empty());
     names.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()

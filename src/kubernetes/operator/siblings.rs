@@ -1,12 +1,13 @@
-//! Resources of one kind that are after the same name: the one that the brokers have it from goes first, and else the oldest.
+//! Decides between resources of one kind that want the same name: the owner known to the brokers wins, or else the
+//! oldest.
 
 use std::sync::Arc;
 
 use ferrymq_admin_api::Owner;
 use kube::ResourceExt;
 
-/// The first of those that want the same, where it is another one than that of this uid; namespace and name. The brokers' owner is
-/// known by its name alone: resources that are put back have new uids and new ages, and may be in another namespace.
+/// Returns the namespace and name of the winning resource, unless that is the one with `uid`. `owner` is matched by
+/// name alone: restored resources have new uids and creation times, and may be in another namespace.
 pub(crate) fn rival<K: ResourceExt>(
     all: &[Arc<K>],
     uid: &str,
@@ -23,7 +24,7 @@ pub(crate) fn rival<K: ResourceExt>(
     is_another.then(|| format!("{}/{}", first.namespace().unwrap_or_default(), first.name_any()))
 }
 
-/// What the resource of an owner is called, without its namespace.
+/// Returns the name of an owner's resource, without its namespace.
 pub(crate) fn resource_name(owner: &Owner) -> Option<&str> {
     owner.name.rsplit('/').next()
 }

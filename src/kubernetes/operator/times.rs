@@ -1,11 +1,11 @@
-//! Times that others wrote down, by clocks that may differ from this one's.
+//! Timestamps written by other machines, whose clocks may differ from ours.
 
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
 
-/// How long ago a time was. None at all where it is yet to come by this machine's clock: one of two clocks is wrong then, and
-/// nothing is old.
+/// Returns the time elapsed since `time`, or zero if it is in the future by this machine's clock. One of the clocks is
+/// wrong then, and nothing should count as old.
 pub(crate) fn since(time: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(now.duration_since(time)).unwrap_or_default()
 }

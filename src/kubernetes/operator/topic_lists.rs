@@ -1,4 +1,4 @@
-//! How much of a broker's list of topics is kept: anything may run in a broker's place.
+//! Bounds the memory used for a broker's list of topics, because any program may be running in place of a broker.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,28 +7,31 @@ use ferrymq_api::Topic;
 
 use crate::index::name_of;
 
-/// Bytes of topics that are kept for a cluster beyond what its `Topic`s declare: some twenty thousand with a queue each.
+/// The bytes of topics kept per cluster beyond what its `Topic`s declare: about twenty thousand topics with one queue
+/// each.
 const MOST_KEPT: usize = 32 << 20;
 
-/// Bytes of a list that are read beyond what they declare. A longer one is taken for one that never ends.
+/// The bytes of a list that are read beyond what the `Topic`s declare. A longer list is treated as endless.
 const MOST_READ: usize = 256 << 20;
 
 /// Bytes that a `Topic` is allowed for its names, its owner and its drift.
 const FOR_EACH: usize = 4 << 10;
 
-/// What a text takes beside its characters, with its share of what it is in.
+/// The overhead of a string beyond its characters, including its share of its container.
 const AROUND_TEXT: usize = 64;
 
 /// Bytes that attributes take at most, with the longest names of exchange, key and policies.
 const FOR_ATTRIBUTES: usize = size_of::<Effective>() + 4 * 255;
 
-/// The most partitions of a topic, and the longest name of one. A spec that claims more is invalid.
+/// The maximum number of partitions of a topic, and the maximum length of a partition's name. A spec that exceeds them
+/// is invalid.
 const PARTITIONS: (usize, usize) = (1024, 255);
 
-/// Drops what there is no room for in a cluster that has these `Topic`s; never a topic that is as one of them declares it.
+/// Drops the views that exceed the budget of a cluster with `resources`. Never drops a topic that matches what one of
+/// them declares.
 ///
-/// One that is dropped is declared and removed as one that was not heard of yet, and the broker looks whose it is. To refuse the
-/// whole list would refuse the edits and removals that make it smaller, too.
+/// A dropped topic is declared and removed like an unknown one, and the broker checks its owner. Refusing the whole
+/// list would also block the edits and removals that shrink it.
 pub(crate) fn keep_what_fits(views: &mut BTreeMap<TopicName, Arc<TopicView>>, resources: &[Arc<Topic>]) {
     if views.values().map(|view| weight(view)).sum::<usize>() <= MOST_KEPT {
         return;
@@ -40,12 +43,12 @@ pub(crate) fn keep_what_fits(views: &mut BTreeMap<TopicName, Arc<TopicView>>, re
         room = left;
         true
     };
-    // Those that a resource names come first: it takes one over only where it knows whose that was.
+    // Topics that a resource names have priority: a resource takes a topic over only if it knows the previous owner.
     views.retain(|name, view| allowed.get(name).is_none_or(|own| gets_room(weight(view).saturating_sub(*own))));
     views.retain(|name, view| allowed.contains_key(name) || gets_room(weight(view)));
 }
 
-/// Whether a list is given up of which so many bytes were read, in a cluster that has these `Topic`s.
+/// Whether to abandon a list after `read` bytes, in a cluster with `resources`.
 pub(crate) fn is_too_long(read: usize, resources: impl FnOnce() -> Vec<Arc<Topic>>) -> bool {
     read > MOST_READ && read - MOST_READ > allowances(&resources()).values().sum::<usize>()
 }
@@ -55,7 +58,8 @@ pub(crate) fn name_in_broker(topic: &Topic) -> TopicName {
     TopicName { virtual_host: topic.spec.virtual_host.clone(), name }
 }
 
-/// The bytes that are kept of each of their topics in any case. Of two that want one name, only one has it.
+/// Returns the guaranteed bytes for each topic of `resources`. Two resources that want the same name share one
+/// allowance.
 fn allowances(resources: &[Arc<Topic>]) -> BTreeMap<TopicName, usize> {
     let mut allowed = BTreeMap::<TopicName, usize>::new();
     for resource in resources {
@@ -65,11 +69,11 @@ fn allowances(resources: &[Arc<Topic>]) -> BTreeMap<TopicName, usize> {
     allowed
 }
 
-/// No less than the [`weight`] of a topic that is as this resource declares it.
+/// Returns an upper bound on the [`weight`] of a topic that matches `resource`.
 fn allowance(resource: &Topic) -> usize {
     let spec = &resource.spec;
     let bindings = spec.bindings.iter().flat_map(|binding| [&binding.source, &binding.routing_key]);
-    // A queue is declared, and counted; and its name can be its key.
+    // A queue's name appears in the declaration, in the counters, and possibly as its routing key.
     let queues = spec.queues.iter().flat_map(|queue| [&queue.name; 3].into_iter().chain(&queue.routing_keys));
     let texts: usize = bindings.chain(queues).map(|text| text.len() + AROUND_TEXT).sum();
     let (most, longest) = PARTITIONS;
@@ -82,13 +86,13 @@ fn allowance(resource: &Topic) -> usize {
 /// About how many bytes a topic takes.
 pub(crate) fn weight(view: &TopicView) -> usize {
     let it = &view.declaration;
-    // It is kept under its name.
+    // The name counts twice, because it is also the map key.
     let name = [&it.virtual_host, &it.name];
     let own = [&it.owner.name, &it.owner.uid, &it.exchange_type, &view.drift];
     let bindings = it.bindings.iter().flat_map(|binding| [&binding.source, &binding.routing_key]);
     let queues = it.queues.iter().flat_map(|queue| std::iter::once(&queue.name).chain(&queue.routing_keys));
     let counted = view.queues.iter().chain(&view.partitions).map(|queue| &queue.name);
-    // No real broker tells of queues that move.
+    // A real broker never reports `moving` queues.
     let texts = name.into_iter().chain(name).chain(own).chain(bindings).chain(queues).chain(counted).chain(&it.moving);
     let declared =
         it.queues.iter().filter_map(|queue| queue.attributes.as_deref()).map(|it| attributes_weight(it, [&None; 2]));

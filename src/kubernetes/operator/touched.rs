@@ -1,4 +1,4 @@
-//! Objects of which a watch has to tell only that they changed, or of which only the labels are asked for.
+//! Objects that are watched only for changes, or read only for their labels.
 
 use std::{borrow::Cow, collections::BTreeMap, marker::PhantomData};
 
@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use serde::{Deserialize, Deserializer};
 
-/// Which object of a kind it is, and its labels. All else is passed over, not read: whoever writes an object can nest its
-/// `managedFields` deeper than JSON is read, which would end the list and the watch of all namespaces.
+/// An object's identity and labels. Everything else is skipped unparsed: a writer can nest `managedFields` beyond the
+/// parser's depth limit, which would break the list and watch for all namespaces.
 #[derive(Debug, Clone)]
 pub(crate) struct Touched<K> {
     metadata: ObjectMeta,
@@ -24,7 +24,7 @@ struct Sent {
 struct SentMetadata {
     name: Option<String>,
     namespace: Option<String>,
-    /// A watch goes on from it.
+    /// A watch resumes from this version.
     resource_version: Option<String>,
     labels: Option<BTreeMap<String, String>>,
 }
@@ -57,7 +57,7 @@ impl<K: Resource> Resource for Touched<K> {
         K::plural(dynamic)
     }
 
-    /// The API server sends no more than the metadata: nothing of what is in a Secret.
+    /// Makes the API server send only metadata, so never the data of a Secret.
     fn metadata_api() -> bool {
         true
     }

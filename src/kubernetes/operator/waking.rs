@@ -1,4 +1,4 @@
-//! Which resources are looked at because something else has changed.
+//! Decides which resources to reconcile when something else has changed.
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,7 @@ use crate::{
     watched::{Resources, Watched},
 };
 
-/// Clusters whose brokers may have forgotten what they were told of users, by namespace and name. No watch tells of that.
+/// Clusters whose brokers may have lost user declarations, by namespace and name. No watch reports that.
 #[derive(Default)]
 pub(crate) struct Doubted {
     clusters: Mutex<BTreeSet<(Option<String>, String)>>,
@@ -27,7 +27,7 @@ pub(crate) struct Doubted {
 }
 
 impl Doubted {
-    /// Has all users of this cluster looked at.
+    /// Triggers a reconcile of all users of `cluster`.
     pub(crate) fn add(&self, cluster: &MessageQueue) {
         self.clusters().insert((cluster.namespace(), cluster.name_any()));
         self.added.notify_one();
@@ -38,7 +38,7 @@ impl Doubted {
     }
 }
 
-/// The users of each cluster that comes to be [`Doubted`]. For one listener only.
+/// Streams the users of each cluster that is added to [`Doubted`]. Supports only one consumer.
 pub(crate) fn doubted_users(context: Arc<Context>) -> impl Stream<Item = ObjectRef<Watched<User>>> + Send + 'static {
     let next = |context: Arc<Context>| async move {
         context.doubted.added.notified().await;
@@ -50,7 +50,8 @@ pub(crate) fn doubted_users(context: Arc<Context>) -> impl Stream<Item = ObjectR
     stream::unfold(context, next).flatten()
 }
 
-/// Those that something happened to: they are looked at, and what they wait for may be soon.
+/// Returns the resources that match `is_concerned`, to be reconciled. Resets their backoff, since what they wait for
+/// may happen soon.
 pub(crate) fn wake_any<K: Resource<DynamicType = ()> + Clone + 'static>(
     all: &Resources<K>,
     context: &Context,
@@ -59,7 +60,7 @@ pub(crate) fn wake_any<K: Resource<DynamicType = ()> + Clone + 'static>(
     all.store().state_filter(is_concerned).iter().map(|resource| woken(resource, context)).collect()
 }
 
-/// One of them.
+/// Resets the backoff of `resource`, and returns a reference for reconciling it.
 pub(crate) fn woken<K: Resource<DynamicType = ()> + Clone>(
     resource: &Watched<K>,
     context: &Context,
@@ -68,7 +69,7 @@ pub(crate) fn woken<K: Resource<DynamicType = ()> + Clone>(
     ObjectRef::from_obj(resource)
 }
 
-/// Those of them that can be read.
+/// Like `wake_any`, for readable resources only.
 pub(crate) fn wake<K: Resource<DynamicType = ()> + Clone + 'static>(
     all: &Resources<K>,
     context: &Context,
@@ -77,7 +78,7 @@ pub(crate) fn wake<K: Resource<DynamicType = ()> + Clone + 'static>(
     wake_any(all, context, |resource| matches!(resource, Watched::Readable(it) if is_concerned(it)))
 }
 
-/// Whether a user is of this cluster. The deletion of one that cannot be read waits for it too.
+/// Whether `user` belongs to `cluster`. Covers unreadable users, whose deletion also waits for the cluster.
 pub(crate) fn is_user_of(user: &Watched<User>, cluster: &Watched<MessageQueue>) -> bool {
     let named = match user {
         Watched::Readable(user) => Some(user.spec.cluster.as_str()),
@@ -86,13 +87,13 @@ pub(crate) fn is_user_of(user: &Watched<User>, cluster: &Watched<MessageQueue>) 
     named.is_some_and(|named| is_of(named, user, cluster))
 }
 
-/// Whether a resource that names this cluster means this very one.
+/// Whether the cluster name `named` in `resource` refers to `cluster`.
 pub(crate) fn is_of<K: ResourceExt>(named: &str, resource: &K, cluster: &Watched<MessageQueue>) -> bool {
     cluster.meta().name.as_deref() == Some(named) && resource.namespace() == cluster.namespace()
 }
 
-/// Whether something of a Secret is in what the clients of a user get, or that Secret is it. A watch that lists anew tells
-/// of no Secret that went meanwhile. It does list `NAME-default-user`, and so all users of that cluster are looked at.
+/// Whether `secret` is the user's client Secret or one of its sources. A watch that relists does not report Secrets
+/// deleted meanwhile. But it lists `NAME-default-user`, which wakes all users of that cluster.
 pub(crate) fn reads(user: &User, secret: &Touched<Secret>) -> bool {
     let (name, cluster) = (secret.name_any(), &user.spec.cluster);
     user.namespace() == secret.namespace()

@@ -1,5 +1,5 @@
-//! Resources of ours, as their watches have them. One that this version of the operator cannot read, as a later version wrote
-//! it, is there all the same: it keeps no other from being looked after, is not taken for gone, and says so in its status.
+//! The watch caches of our resources. They include resources that this operator cannot parse because a later version
+//! wrote them. Such a resource blocks no others, does not count as deleted, and reports the problem in its status.
 
 use std::{
     borrow::Cow,
@@ -34,7 +34,7 @@ use crate::{
     index::{Index, Indexed},
 };
 
-/// A resource that a watch told of.
+/// A resource received from a watch.
 #[derive(Debug, Clone)]
 pub(crate) enum Watched<K> {
     Readable(Arc<K>),
@@ -42,7 +42,7 @@ pub(crate) enum Watched<K> {
 }
 
 impl<K> Watched<K> {
-    /// The resource, where it can be read.
+    /// Returns the resource if it is readable.
     pub(crate) fn readable(&self) -> Option<Arc<K>> {
         match self {
             Self::Readable(resource) => Some(Arc::clone(resource)),
@@ -51,15 +51,15 @@ impl<K> Watched<K> {
     }
 }
 
-/// What can be known of a resource that is written otherwise than this version knows it.
+/// The usable parts of a resource that this version cannot parse.
 #[derive(Debug, Clone)]
 pub(crate) struct Unreadable {
     pub(crate) metadata: ObjectMeta,
-    /// As it is written.
+    /// The raw spec.
     pub(crate) spec: Value,
     pub(crate) observed_generation: Option<i64>,
     pub(crate) conditions: Vec<Condition>,
-    /// Which field it is, and what is wrong with it.
+    /// The offending field, and what is wrong with it.
     why: String,
 }
 
@@ -68,15 +68,16 @@ pub(crate) struct Unreadable {
 struct Sent {
     #[serde(default)]
     metadata: SentMetadata,
-    /// Whoever writes a resource chooses the keys of its selectors, and none may end the list and the watch of all namespaces.
+    /// Parsed literally: a resource's author chooses the keys of its selectors, and no key may break the list and watch
+    /// for all namespaces.
     #[serde(flatten, deserialize_with = "crate::plain::fields")]
     rest: Map<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
 struct SentMetadata {
-    /// Passed over, not read: whoever writes a resource can nest these deeper than JSON is read, which would end the list and the
-    /// watch of all namespaces.
+    /// Skipped unparsed: a writer can nest these beyond the parser's depth limit, which would break the list and watch
+    /// for all namespaces.
     #[serde(default, rename = "managedFields")]
     _managed_fields: IgnoredAny,
     #[serde(flatten)]
@@ -86,7 +87,8 @@ struct SentMetadata {
 impl<'de, K: DeserializeOwned> Deserialize<'de> for Watched<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Sent { metadata: SentMetadata { rest: mut metadata, .. }, mut rest } = Sent::deserialize(deserializer)?;
-        // Who wrote which field, and what kubectl wrote last, is most of a small resource, and nothing is decided by it.
+        // The managed fields and kubectl's last applied configuration make up most of a small resource, and nothing
+        // depends on them.
         if let Some(annotations) = metadata.get_mut("annotations").and_then(Value::as_object_mut) {
             annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
         }
@@ -151,7 +153,7 @@ pub(crate) struct Resources<K: Resource<DynamicType = ()> + Clone + 'static> {
     whole: watch::Receiver<bool>,
 }
 
-/// Where what a watch tells is written.
+/// Applies watch events to the store and its index.
 pub(crate) struct Writer<K: Resource<DynamicType = ()> + Clone + 'static> {
     store: store::Writer<Watched<K>>,
     known: Resources<K>,
@@ -159,7 +161,7 @@ pub(crate) struct Writer<K: Resource<DynamicType = ()> + Clone + 'static> {
 
 impl<K: Resource<DynamicType = ()> + Indexed + Clone + 'static> Writer<K> {
     pub(crate) fn apply_watcher_event(&mut self, event: &Event<Watched<K>>) {
-        // Held throughout: what was seen in the store is found by its names, too.
+        // Hold the lock throughout, so that a resource seen in the store is also found in the index.
         let mut index = self.known.index();
         let stored = |told| self.known.store.get(&ObjectRef::from_obj(told)).and_then(|stored| stored.readable());
         if let Event::Apply(told) | Event::Delete(told) = event
@@ -179,7 +181,7 @@ impl<K: Resource<DynamicType = ()> + Indexed + Clone + 'static> Writer<K> {
     }
 }
 
-/// What a watch knows; where that is written; and where it is said that this is all that there is.
+/// Returns an empty watch cache, its writer, and the sender that marks it as fully listed.
 pub(crate) fn resources<K: Resource<DynamicType = ()> + Clone + 'static>()
 -> (Resources<K>, Writer<K>, watch::Sender<bool>) {
     let ((store, writer), (sender, whole)) = (reflector::store(), watch::channel(false));
@@ -188,14 +190,14 @@ pub(crate) fn resources<K: Resource<DynamicType = ()> + Clone + 'static>()
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + 'static> Resources<K> {
-    /// Returns when the watch has told of all that there are: until then nothing can be said to be gone. (The store's own
-    /// `wait_until_ready` wakes only the last of those who wait.)
+    /// Waits until the watch has listed all resources. Until then, none can count as deleted. (The store's own
+    /// `wait_until_ready` wakes only the last waiter.)
     pub(crate) async fn whole(&self) {
         // The sender is dropped when the operator ends, and nobody waits any more.
         let _ = self.whole.clone().wait_for(|whole| *whole).await;
     }
 
-    /// The same, for a controller.
+    /// Returns the underlying store, for a controller.
     pub(crate) fn store(&self) -> Store<Watched<K>> {
         self.store.clone()
     }
@@ -204,19 +206,19 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Resources<K> {
         self.store.get(&ObjectRef::new(name).within(namespace)).map(|resource| (*resource).clone())
     }
 
-    /// All that can be read.
+    /// Returns all readable resources.
     pub(crate) fn state(&self) -> Vec<Arc<K>> {
         self.select(|_| true)
     }
 
-    /// Those that can be read and are wanted. All others are looked at: what is asked for each of thousands is asked by
-    /// [`Self::naming`].
+    /// Returns the readable resources that match `is_wanted`. This is a full scan: for a query made for each of
+    /// thousands of resources, use [`Self::naming`].
     pub(crate) fn select(&self, is_wanted: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
         let wanted = self.store.state_filter(|resource| matches!(resource, Watched::Readable(it) if is_wanted(it)));
         wanted.iter().filter_map(|resource| resource.readable()).collect()
     }
 
-    /// The same, of those that [mention](Indexed::names) any of these names. No other one is looked at.
+    /// Like `select`, but visits only the resources that [mention](Indexed::names) any of `names`.
     pub(crate) fn naming<'a>(
         &self,
         names: impl IntoIterator<Item = &'a str>,
@@ -234,14 +236,14 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Resources<K> {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The uids of those of a namespace that cannot be read: what they are for, and what they own, is not known.
+    /// Returns the uids of the unreadable resources in `namespace`. Their purpose and what they own are unknown.
     pub(crate) fn unreadable(&self, namespace: &str) -> Vec<String> {
         let all = self.store.state();
         let all = all.iter().filter(|it| matches!(&***it, Watched::Unreadable(_)));
         all.filter(|it| it.namespace().as_deref() == Some(namespace)).filter_map(|it| it.uid()).collect()
     }
 
-    /// Whether there is one of this uid, readable or not.
+    /// Whether a resource with `uid` exists, readable or not.
     pub(crate) fn has(&self, uid: &str) -> bool {
         self.store.find(|resource| resource.meta().uid.as_deref() == Some(uid)).is_some()
     }
@@ -264,7 +266,7 @@ where
     );
     let mut says = vec![(ConditionType::Reconciling, false), (ConditionType::Stalled, true)];
     if !conditions.iter().any(|condition| condition.type_ == ConditionType::Ready.as_str()) {
-        // Where the next look leaves it, which would take another order for news.
+        // Put it where the next reconcile would leave it. A different order would count as a change.
         says.insert(0, (ConditionType::Ready, false));
     }
     let mut new = conditions.clone();
@@ -282,8 +284,8 @@ where
     Ok(Action::await_change())
 }
 
-/// Writes these fields of a status over the state that was read, also of a resource that cannot be read. Returns whether the
-/// resource is still there.
+/// Patches `fields` into the status if the resource version is unchanged. Works for unreadable resources too. Returns
+/// whether the resource still exists.
 pub(crate) async fn patch_status<K>(resource: &K, fields: Value, context: &Context) -> Result<bool, ReconcileError>
 where
     K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,

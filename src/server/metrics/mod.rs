@@ -1,4 +1,4 @@
-//! A broker in figures, as the text of OpenMetrics.
+//! A broker's metrics, in the OpenMetrics text format.
 //!
 //! | file | what is in it |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `totals.rs` | broker-wide metrics, with a fixed number of series |
 //! | `per_object.rs` | per-queue and per-shard metrics, up to a limit |
 //!
-//! Nothing is kept from one page to the next: what is gone is gone from the next page.
+//! No state is kept between scrapes, so a deleted object is absent from the next one.
 
 mod page;
 mod per_object;
@@ -23,10 +23,10 @@ use self::{
 };
 use crate::{VERSION, disk, listeners::ListenerCounts};
 
-/// The most queues of a page.
+/// The maximum number of queues on a page.
 const MOST_QUEUES: usize = 10_000;
 
-/// Where a broker's figures come from.
+/// The sources of a broker's metrics.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     pub(crate) node: Node,
@@ -55,12 +55,12 @@ impl MetricsPort for Metrics {
     }
 }
 
-/// The pages of a broker that has one of everything: what there is to see, for the reference. First the one of the broker
-/// as a whole, then the one of its queues and shards.
+/// Renders sample pages with one of every metric, for the reference documentation: first the broker's totals, then the
+/// page of queues and shards.
 ///
 /// # Errors
 ///
-/// A sentence.
+/// A message, if encoding fails.
 pub fn sample_metrics() -> Result<[String; 2], String> {
     let totals = Totals {
         version: VERSION,

@@ -1,4 +1,4 @@
-//! Metrics as they are written, one after the other.
+//! Writes a page of metrics, one metric at a time.
 
 use std::fmt;
 
@@ -15,13 +15,13 @@ const PREFIX: &str = "ferrymq";
 /// A label and its value.
 pub(super) type Label<'a> = (&'static str, &'a str);
 
-/// Something that has a page of its own.
+/// A set of metrics with its own page.
 pub(super) trait Written: fmt::Debug + Send + Sync + 'static {
     /// Writes its metrics.
     fn write(&self, page: &mut Page<'_>) -> fmt::Result;
 }
 
-/// The whole page.
+/// Renders the whole page.
 pub(super) fn written(what: impl Written) -> Result<String, String> {
     let mut registry = Registry::with_prefix(PREFIX);
     registry.register_collector(Box::new(Whole(what)));
@@ -43,23 +43,23 @@ impl<W: Written> Collector for Whole<W> {
 pub(super) struct Page<'a>(DescriptorEncoder<'a>);
 
 impl Page<'_> {
-    /// A figure that rises and falls.
+    /// Writes a gauge.
     pub(super) fn gauge(&mut self, name: &str, help: &str, unit: Option<Unit>, value: u64) -> fmt::Result {
         self.0.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?.encode_gauge(&value)
     }
 
-    /// Whether something holds: 1 or 0.
+    /// Writes a boolean as a gauge of 1 or 0.
     pub(super) fn state(&mut self, name: &str, help: &str, holds: bool) -> fmt::Result {
         self.gauge(name, help, None, holds.into())
     }
 
-    /// A count since the broker was started.
+    /// Writes a counter that runs since the broker started.
     pub(super) fn counter(&mut self, name: &str, help: &str, unit: Option<Unit>, value: u64) -> fmt::Result {
         let mut metric = self.0.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?;
         metric.encode_counter(&value, None::<&Exemplar<Vec<Label<'_>>, f64>>)
     }
 
-    /// A figure of several things, told apart by their labels.
+    /// Writes a gauge with one series per label set.
     pub(super) fn gauges<'l>(
         &mut self,
         name: &str,
@@ -70,7 +70,7 @@ impl Page<'_> {
         series.into_iter().try_for_each(|(labels, value)| metric.encode_family(&labels)?.encode_gauge(&value))
     }
 
-    /// A count of several things, told apart by their labels.
+    /// Writes a counter with one series per label set.
     pub(super) fn counters<'l>(
         &mut self,
         name: &str,
@@ -83,7 +83,8 @@ impl Page<'_> {
         })
     }
 
-    /// How long something took, in seconds: the upper bounds of the buckets with what is in each, the last without a bound.
+    /// Writes a histogram of durations in seconds. `buckets` holds each bucket's upper bound and count; the last is
+    /// unbounded.
     pub(super) fn durations(&mut self, name: &str, help: &str, sum: f64, buckets: &[(f64, u64)]) -> fmt::Result {
         let count = buckets.iter().map(|(_, count)| count).sum();
         let mut metric = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;

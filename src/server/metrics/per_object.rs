@@ -1,5 +1,5 @@
-//! Of a broker's queues and shards, one by one. On a page of its own: who has ten thousand queues may not want ten thousand
-//! series.
+//! Per-queue and per-shard metrics. They have their own page, because a user with ten thousand queues may not want ten
+//! thousand series.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use ferrymq_broker::{Objects, QueueFigures};
 
 use super::page::{Label, Page, Written};
 
-/// Shards and queues, one by one.
+/// Per-shard and per-queue metrics.
 #[derive(Debug)]
 pub(super) struct PerObject(pub(super) Objects);
 

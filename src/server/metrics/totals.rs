@@ -1,4 +1,4 @@
-//! Of the broker as a whole: as many series whatever it holds.
+//! Broker-wide metrics. The number of series does not depend on what the broker holds.
 
 use std::fmt;
 
@@ -16,13 +16,13 @@ use crate::listeners::ListenerCounts;
 
 const BYTES: Option<Unit> = Some(Unit::Bytes);
 
-/// All figures of a broker as a whole.
+/// All broker-wide metrics.
 #[derive(Debug)]
 pub(super) struct Totals {
     pub(super) version: &'static str,
     pub(super) statistics: Statistics,
     pub(super) disk: Option<DiskUse>,
-    /// Where the broker archives what it leads.
+    /// Set if the broker archives the shards that it leads.
     pub(super) archive: Option<ArchiveFigures>,
     pub(super) channels: u64,
     pub(super) returned: u64,

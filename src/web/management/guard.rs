@@ -1,4 +1,4 @@
-//! What stands before every call: the token and the time limit.
+//! Middleware in front of every call: the token check and the time limit.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use ferrymq_admin_api::Reason;
 
 use crate::{refused::Refused, token::Token};
 
-/// The longest that a request may take, its body included. Longer than a hand-over, which may take 20 seconds.
+/// The time limit of a request, including its body. Longer than a leadership transfer, which may take 20 seconds.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(30);
 
-/// Lets through who shows the token.
+/// Passes on only requests that present the token.
 pub(crate) async fn check_token(State(token): State<Token>, request: Request, next: Next) -> Response {
     match request.headers().get(AUTHORIZATION) {
         Some(shown) if token.is_shown_by(shown.as_bytes()) => next.run(request).await,

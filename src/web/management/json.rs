@@ -1,4 +1,5 @@
-//! Bodies in and out. Taken as JSON whatever their content type says: the admin API speaks nothing else.
+//! Request and response bodies. Requests are parsed as JSON regardless of content type: the admin API has no other
+//! format.
 
 use axum::{
     body::{Bytes, HttpBody},
@@ -11,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::refused::Refused;
 
-/// The most bytes that the body of a request may have.
+/// The maximum size of a request body in bytes.
 pub const BODY_LIMIT: usize = 4 * 1024 * 1024;
 
 /// A body that is JSON.
@@ -22,7 +23,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
     type Rejection = Refused;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Refused> {
-        // Announced as too large: nothing of it needs to come.
+        // The announced length is too large, so refuse without reading the body.
         if request.body().size_hint().lower() > BODY_LIMIT as u64 {
             return Err(too_large());
         }

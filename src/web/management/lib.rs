@@ -19,9 +19,9 @@
 //! | `refused.rs` | converts an [`AdminError`](ferrymq_admin_api::AdminError) to an HTTP response |
 //! | `fake.rs` | a fake node for tests |
 //!
-//! Invariants: of the admin API nothing but the two probes is answered without the token, and a body is read only after the token was
-//! checked; every request ends within [`REQUEST_LIMIT`]; connections, headers and bodies are bounded in number, size
-//! and time.
+//! Invariants: the admin API answers only the two probes without the token, and reads a body only after checking the
+//! token; every request ends within [`REQUEST_LIMIT`]; connections, headers and bodies are bounded in number, size and
+//! time.
 
 mod guard;
 mod handlers;

@@ -1,7 +1,7 @@
-//! `/metrics`: a node in figures, for Prometheus and whoever else reads its text.
+//! `/metrics`: a node's metrics, for Prometheus and compatible scrapers.
 //!
-//! It has a port of its own, without a token and without TLS, as monitoring expects it: nothing can be changed there, and
-//! what it says is no secret but for the names of queues, which only `/metrics/per-object` has.
+//! They have their own port without a token or TLS, as monitoring systems expect. The port is read-only, and reveals
+//! nothing sensitive except queue names, which appear only in `/metrics/per-object`.
 
 use std::sync::Arc;
 
@@ -20,36 +20,36 @@ use tokio::sync::Semaphore;
 
 use crate::{guard, pages::Pages, refused::Refused, router::not_served};
 
-/// Where the figures of a node as a whole are: as many of them whatever it holds.
+/// The path of the node-wide metrics. The number of series does not depend on what the node holds.
 pub const METRICS: &str = "/metrics";
 
-/// Where those of its queues and shards are, one by one. `?prefix=orders.` asks only for queues whose names begin so.
+/// The path of the per-queue and per-shard metrics. `?prefix=orders.` selects the queues whose names have that prefix.
 pub const METRICS_PER_OBJECT: &str = "/metrics/per-object";
 
 /// Version 1.0.0 of OpenMetrics, which Prometheus and its kin read.
 const CONTENT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A node that says of itself how it is, in the text of OpenMetrics. Cheap to clone. Both may block for some milliseconds.
+/// A node that renders its metrics as OpenMetrics text. Cheap to clone. Both methods may block for a few milliseconds.
 pub trait MetricsPort: Clone + Send + Sync + 'static {
-    /// Of the node as a whole.
+    /// Renders the node-wide metrics.
     ///
     /// # Errors
     ///
-    /// A sentence.
+    /// A message that describes the failure.
     fn totals(&self) -> Result<String, String>;
 
-    /// Of its shards, and of its queues whose names begin with a prefix, up to a limit.
+    /// Renders the metrics of the shards, and of the queues whose names begin with `prefix`, up to a limit.
     ///
     /// # Errors
     ///
-    /// A sentence.
+    /// A message that describes the failure.
     fn per_object(&self, prefix: &str) -> Result<String, String>;
 }
 
-/// How many pages are written at a time; whoever else asks waits.
+/// How many pages are rendered concurrently. Further requests wait.
 const AT_A_TIME: usize = 2;
 
-/// The node, whose turn it is, and the large pages that are not read yet.
+/// The node, the permits for rendering, and the large pages that clients have not read yet.
 #[derive(Clone)]
 struct Served<M> {
     port: M,
@@ -64,7 +64,7 @@ struct Wanted {
     prefix: String,
 }
 
-/// The metrics of this node.
+/// Returns the router for this node's metrics.
 pub(crate) fn router<M: MetricsPort>(port: M) -> Router {
     Router::new()
         .route(METRICS, get(totals::<M>))
@@ -95,7 +95,7 @@ impl<M: MetricsPort> Served<M> {
 
     async fn written(self, write: impl FnOnce(&M) -> Result<Body, String> + Send + 'static) -> Response {
         let Self { port, turns, .. } = self;
-        // Never closed.
+        // The semaphore is never closed.
         let turn = turns.acquire_owned().await;
         let written = tokio::task::spawn_blocking(move || {
             let _turn = turn;

@@ -1,5 +1,5 @@
-//! Pages that are written and not read yet. Together they take bounded memory: the oldest give way, so that one who reads
-//! nothing keeps nobody else from a page.
+//! Rendered pages that clients have not read yet. Their total memory is bounded by evicting the oldest, so that a
+//! client that does not read cannot block others.
 
 use std::{
     collections::VecDeque,
@@ -11,17 +11,18 @@ use std::{
 
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 
-/// Bytes of all of them.
+/// The limit on the total bytes of all pages.
 const MOST_BYTES: usize = 16 << 20;
-/// So many stay however large they are: Prometheus is often run twice.
+/// This many pages are kept regardless of size: Prometheus often runs as two instances.
 const LEAST: usize = 2;
-/// Bytes that a connection is given at a time, as a copy: it keeps them for as long as its client likes.
+/// The size of the chunks passed to a connection. They are copies, because a connection holds a chunk for as long as
+/// its client likes.
 const PIECE: usize = 16 << 10;
 
-/// Empty once it has given way.
+/// The text of a page. Empty once evicted.
 type Text = Mutex<String>;
 
-/// Those that may be read still, with their bytes; the oldest first.
+/// The pages that may still be read, with their sizes, oldest first.
 #[derive(Default)]
 pub(crate) struct Pages(Mutex<VecDeque<(Weak<Text>, usize)>>);
 
@@ -42,7 +43,7 @@ impl Pages {
     }
 }
 
-/// The body of an answer. Where it has given way, it breaks off, and its connection ends.
+/// A response body. If its page is evicted, the body fails and the connection closes.
 pub(crate) struct Page {
     text: Arc<Text>,
     bytes: usize,

@@ -8,7 +8,7 @@ use ferrymq_admin_api::{AdminError, Reason};
 
 use crate::json::Json;
 
-/// What a handler gives: an answer, or why there is none.
+/// A handler's result: a response or a refusal.
 pub(crate) type Answer<T> = Result<T, Refused>;
 
 /// An [`AdminError`] on its way to a client.

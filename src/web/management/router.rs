@@ -1,4 +1,4 @@
-//! Which call is answered by what.
+//! Routes each call to its handler.
 
 use axum::{
     Router,
@@ -40,7 +40,7 @@ pub fn router<P: AdminPort>(port: P, token: Token) -> Router {
         .route(routes::POLICY, put(handlers::put_policy::<P>).delete(handlers::remove_policy::<P>))
         .route(routes::QUEUE, post(handlers::queue::<P>))
         .method_not_allowed_fallback(not_served)
-        // Also before the fallback, so that nobody learns without the token what is served here.
+        // The token check also covers the fallback, so that nobody can discover the routes without the token.
         .fallback(not_served)
         .layer(from_fn_with_state(token, guard::check_token));
     probes.merge(calls).layer(DefaultBodyLimit::max(BODY_LIMIT)).layer(from_fn(guard::limit_time)).with_state(port)

@@ -1,4 +1,4 @@
-//! Connections, their bounds, and the stop.
+//! HTTP connections, their limits, and shutdown.
 
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
@@ -25,9 +25,10 @@ use crate::{
     token::Token,
 };
 
-/// One address may have all places of the admin API, until others come: the operator has some fifty calls under way at one broker,
-/// and idle connections besides. No place is kept for the token: the operator's calls come together, before they can show it, and
-/// behind the proxy of a mesh the kubelet's probes may have the same address.
+/// One address may hold all connection permits of the admin API until others need some: the operator has about fifty
+/// calls in flight to one broker, plus idle connections. Presenting the token does not secure a permit: the operator's
+/// calls arrive together, before they can present it, and behind a mesh proxy the kubelet's probes may have the same
+/// address.
 const ADMIN_PLACES: MostPlaces = MostPlaces { of_one_address: MostPlaces::PROBED.all, ..MostPlaces::PROBED };
 
 /// The longest that a client may take to send the head of a request, and that a connection may be idle.
@@ -36,23 +37,23 @@ const HEAD_LIMIT: Duration = Duration::from_secs(30);
 /// The longest that a TLS handshake may take.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The most bytes that are read of the head of a request.
+/// The maximum size of a request head in bytes.
 const HEAD_BYTES: usize = 32 * 1024;
 
-/// The most header lines of a request.
+/// The maximum number of headers in a request.
 const MOST_HEADERS: usize = 64;
 
 /// The longest that one connection lives, so that a client that never reads its answers cannot stay.
 const CONNECTION_LIMIT: Duration = Duration::from_secs(15 * 60);
 
-/// The longest that requests under way are waited for when the node stops.
+/// How long to wait for requests in flight when the node stops.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long no connection is accepted after one could not be: the process is out of files, and must not spin.
+/// The pause after a failed accept: the process is out of file descriptors, and must not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Serves the admin API of this node, over TLS where there is a certificate, until `shutdown` is done; then lets requests
-/// that are under way finish, for two seconds at most.
+/// Serves this node's admin API until `shutdown` completes, over TLS if `tls` is set. Then gives requests in flight up
+/// to two seconds to finish.
 pub async fn serve<P: AdminPort>(
     listener: TcpListener,
     tls: Option<Arc<Reloaded<ClusterSide>>>,
@@ -63,7 +64,7 @@ pub async fn serve<P: AdminPort>(
     accept(listener, ADMIN_PLACES, tls, router(port, token), shutdown).await;
 }
 
-/// Serves the metrics of this node, without TLS, until `shutdown` is done, to whoever asks.
+/// Serves this node's metrics, without TLS or authentication, until `shutdown` completes.
 pub async fn serve_metrics<M: MetricsPort>(listener: TcpListener, port: M, shutdown: impl Future<Output = ()> + Send) {
     accept(listener, MostPlaces::PROBED, None, metrics::router(port), shutdown).await;
 }
@@ -145,7 +146,7 @@ async fn secured(
         return;
     };
     let accepted = tokio::select! {
-        // Dropped when the node stops.
+        // The sender is dropped when the node stops.
         _ = stopping.changed() => return,
         accepted = ferrymq_tls::accept(&side.admin, stream, HANDSHAKE_LIMIT) => accepted,
     };

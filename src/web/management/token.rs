@@ -1,24 +1,24 @@
-//! The secret that calls must show.
+//! The secret that calls must present.
 
 use std::{fmt, sync::Arc};
 
 use subtle::ConstantTimeEq;
 
-/// The secret that calls must show, without the white space around it. Cheap to clone.
+/// The secret that calls must present, with surrounding white space trimmed. Cheap to clone.
 #[derive(Clone)]
 pub struct Token(Arc<[u8]>);
 
-/// A token of nothing would let everybody in.
+/// An empty token would let everybody in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the token is empty; write at least one visible character into the token file")]
 pub struct EmptyToken;
 
 impl Token {
-    /// Takes a text as the secret.
+    /// Creates a token from `text`.
     ///
     /// # Errors
     ///
-    /// [`EmptyToken`] where there is nothing but white space.
+    /// [`EmptyToken`] if `text` has nothing but white space.
     pub fn new(text: &str) -> Result<Self, EmptyToken> {
         match text.trim() {
             "" => Err(EmptyToken),
@@ -26,8 +26,8 @@ impl Token {
         }
     }
 
-    /// Whether the value of an `Authorization` header shows this secret. How long it takes does not tell how much of it
-    /// was right.
+    /// Whether the value of an `Authorization` header presents this secret. The comparison is constant-time, so it does
+    /// not reveal how much was right.
     pub(crate) fn is_shown_by(&self, authorization: &[u8]) -> bool {
         let Some((scheme, shown)) = authorization.split_at_checked("Bearer ".len()) else { return false };
         scheme.eq_ignore_ascii_case(b"Bearer ") && shown.trim_ascii().ct_eq(&self.0).into()

@@ -1,5 +1,6 @@
-//! Which backups of a cluster are begun now: each has a whole base of every shard written for it. The line is read from the
-//! resources as their watch has them, so it outlasts the operator; one more may be begun while the watch is behind.
+//! Limits how many backups of a cluster run at once, because each writes a full base of every shard. The order is
+//! derived from the watched resources, so it survives an operator restart. One extra backup may start while the watch
+//! lags.
 
 use ferrymq_api::Backup;
 use kube::ResourceExt;
@@ -7,12 +8,12 @@ use kube::ResourceExt;
 use super::{LIMIT, asked_at, has_begun, is_under_way};
 use crate::{names::SCHEDULED_LABEL, times::since, watched::Resources};
 
-/// How many are made at a time: one that somebody makes by hand does not wait for that of the schedule.
+/// The limit on concurrent backups of a cluster. With two, a manual backup does not wait for the scheduled one.
 const AT_A_TIME: usize = 2;
 
-/// Why no broker is asked for this backup yet: too many of its cluster are begun, or were asked for before it. Those that were
-/// asked for a day before it do not count, so that backups which hang do not hold up all that follow. One of the
-/// schedule waits for none that was made by hand: a folder of those would hold it up until it is given up.
+/// Returns why `backup` must wait, if too many backups of its cluster have started or were requested earlier. Those
+/// requested a day or more before it do not count, so that stuck backups do not block all later ones. A scheduled
+/// backup never waits for manual ones: a folder full of those would delay it until it is given up.
 pub(super) fn why_it_waits(backup: &Backup, all: &Resources<Backup>) -> Option<String> {
     if has_begun(backup) {
         return None;
@@ -27,7 +28,7 @@ pub(super) fn why_it_waits(backup: &Backup, all: &Resources<Backup>) -> Option<S
             && (has_begun(other) || place(other) < place(backup))
             && since(asked_at(other), asked_at(backup)) < LIMIT
     });
-    // The last of them stays the same while the line moves, and so does the status.
+    // Name the last backup ahead. It stays the same while the line advances, so the status does too.
     let (_, last) = ahead.iter().map(|it| place(it)).max().filter(|_| ahead.len() >= AT_A_TIME)?;
     Some(format!("it waits for its turn, after Backup {last}: {AT_A_TIME} backups of a cluster are made at a time"))
 }

@@ -1,5 +1,5 @@
-//! A reconcile of a `Backup`: a broker of its cluster is asked to make it, and how far it is, until it is there or was given
-//! up. What ended is never begun anew. One that is there may be restored to see whether it can be (`verification.rs`).
+//! Reconciles a `Backup`: asks a broker of its cluster to make the backup, and polls until it completes or fails. A
+//! backup that has ended is never restarted. A complete one may be verified by a test restore (`verification.rs`).
 
 mod line;
 mod status;
@@ -31,44 +31,44 @@ use crate::{
 pub(crate) use turns::Turns;
 pub(crate) use verification::{ended as verified, is_under_way as is_being_verified};
 
-/// How often a broker is asked how far it is.
+/// The interval for polling a broker for progress.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// How often one is looked at whose verification waits for its cluster, or for somebody.
+/// The requeue delay while a verification waits for its cluster or for a person.
 const SLOW: Duration = Duration::from_secs(5);
 
-/// How soon one is looked at of which something was just written.
+/// The requeue delay right after a write to the resource.
 const AT_ONCE: Duration = Duration::from_millis(20);
 
-/// How long a backup may wait until it is begun, whatever for.
+/// How long a backup may wait to start, for any reason.
 const LIMIT: Duration = Duration::from_secs(24 * 3600);
 
-/// What a backup is at.
+/// The current stage of a backup.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Stage {
-    /// Somebody has to change something.
+    /// A person has to change something.
     Stuck(ferrymq_api::Reason, String),
-    /// It goes on by itself.
+    /// Waiting; will continue without intervention.
     Waits(ferrymq_api::Reason, String),
-    /// A broker makes it.
+    /// A broker is making the backup.
     Runs(BackupView),
-    /// It is in the archive; in the one with this mark, where that is known.
+    /// The backup is archived. Carries the mark of that archive, if known.
     Complete(BackupView, Option<String>),
     /// It was given up.
     Failed(String),
 }
 
-/// What is said of a backup in this respect.
+/// Returns the backup's condition of type `kind`.
 pub(crate) fn condition_of(resource: &Backup, kind: ConditionType) -> Option<&Condition> {
     resource.status.as_ref()?.conditions.iter().find(|condition| condition.type_ == kind.as_str())
 }
 
-/// Whether a broker has said that it makes a backup.
+/// Whether a broker has reported that it started the backup.
 fn has_begun(resource: &Backup) -> bool {
     resource.status.as_ref().is_some_and(|status| status.start_time.is_some())
 }
 
-/// Whether a backup is in the archive, or was given up.
+/// Returns `true` if the backup is complete, `false` if it failed, and `None` if it has not ended.
 pub(crate) fn ended(resource: &Backup) -> Option<bool> {
     let complete = condition_of(resource, ConditionType::Complete)?;
     match complete.status.as_str() {
@@ -78,13 +78,13 @@ pub(crate) fn ended(resource: &Backup) -> Option<bool> {
     }
 }
 
-/// Whether a backup is on its way to its end. One that waits for a person, as for another name, is not.
+/// Whether a backup is in progress. One that waits for a person, for example because its name is taken, is not.
 pub(crate) fn is_under_way(backup: &Backup) -> bool {
     let is_stalled = condition_of(backup, ConditionType::Stalled).is_some_and(|it| it.status == "True");
     ended(backup).is_none() && !is_stalled && backup.metadata.deletion_timestamp.is_none()
 }
 
-/// When a backup was asked for, by the API server's clock: the one that is the same for all of them.
+/// Returns when a backup was requested, by the API server's clock, which all backups share.
 pub(crate) fn asked_at(backup: &Backup) -> Timestamp {
     backup.creation_timestamp().map(|time| time.0).unwrap_or_default()
 }
@@ -98,7 +98,7 @@ pub(crate) async fn reconcile(resource: Arc<Backup>, context: Arc<Context>) -> R
 async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileError> {
     let name = resource.name_any();
     let api = Api::<Backup>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
-    // As the API server has it now, not as the watch had it a moment ago.
+    // Read from the API server, because the watch may be stale.
     let current = api.get_opt(&name).await;
     let current = current.map_err(|source| ReconcileError::Read { what: format!("Backup {name}"), source })?;
     let Some(resource) = &current else { return Ok(Step::Done(Action::await_change())) };
@@ -106,7 +106,8 @@ async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileErr
         return let_go(resource, context).await;
     }
     if !finalizers::has(resource, BACKUP_FINALIZER) {
-        // Before anything is in the archive, and again after `kubectl replace`: else a resource could go and leave it behind.
+        // Add the finalizer before anything is archived, and again after `kubectl replace`. Otherwise deleting the
+        // resource could leave its data in the archive.
         finalizers::add(resource, BACKUP_FINALIZER, context).await?;
         return Ok(Step::Done(Action::requeue(AT_ONCE)));
     }
@@ -132,8 +133,8 @@ async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileErr
     })
 }
 
-/// What waited for too long is given up. What was begun is not: that may take days where the bandwidth is small, and brokers
-/// give up by themselves what does not get on.
+/// Fails a backup that has waited too long to start. A started backup has no such limit: it may take days on low
+/// bandwidth, and the brokers abort it themselves if it makes no progress.
 fn in_time(stage: Stage, has_begun: bool, age: Duration) -> Stage {
     match stage {
         Stage::Stuck(_, why) | Stage::Waits(_, why) if !has_begun && age > LIMIT => {
@@ -188,9 +189,9 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
     })
 }
 
-/// The resource is being deleted: does with what is in the archive as its policy says, and drops the finalizer. Where the
-/// cluster is gone or going, or the whole namespace is, what is in the archive stays: it is what there is left of it. So it
-/// does where the cluster is archived no more.
+/// Handles deletion: applies the deletion policy to the archived data and removes the finalizer. The data stays if the
+/// cluster or the whole namespace is gone or being deleted, since it is all that remains of the cluster. It also stays
+/// if the cluster is no longer archived.
 async fn let_go(resource: &Backup, context: &Context) -> Result<Step, ReconcileError> {
     if !finalizers::has(resource, BACKUP_FINALIZER) {
         return Ok(Step::Done(Action::await_change()));
@@ -208,8 +209,8 @@ async fn let_go(resource: &Backup, context: &Context) -> Result<Step, ReconcileE
     Ok(Step::Done(Action::await_change()))
 }
 
-/// Has what was made for this very resource removed from the archive: one that was refused, as the archive had a backup of its
-/// name, takes nothing with it. Returns why it has to wait, where it has.
+/// Asks a broker to remove the backup made for this exact resource. A resource that was refused because its name was
+/// taken in the archive removes nothing. Returns the reason if the removal has to wait.
 async fn remove(
     resource: &Backup,
     backup: &CheckedBackup,
@@ -244,7 +245,8 @@ async fn remove(
     }
 }
 
-/// What is told of a removal, by the marks of the archive that the backup was made in and of the one that the brokers have now.
+/// Builds the event for a removal. `made_at` is the mark of the archive the backup was made in, `removed_at` that of
+/// the brokers' current archive.
 fn removal_event(name: &str, made_at: Option<&str>, removed_at: Option<&str>) -> (EventType, &'static str, String) {
     if made_at.zip(removed_at).is_some_and(|(then, now)| then != now) {
         let note = format!(

@@ -1,4 +1,4 @@
-//! What a backup is, for people and programs: pure, but for the one write at the end.
+//! Computes the status of a `Backup`. Pure, except for the final write.
 
 use ferrymq_admin_api::BackupView;
 use ferrymq_api::{Backup, BackupStatus, ConditionType, Reason, condition};
@@ -8,7 +8,7 @@ use kube::{Api, ResourceExt, api::PostParams, runtime::events::EventType};
 use super::{Stage, condition_of};
 use crate::{context::Context, error::ReconcileError};
 
-/// Writes the status where it says something new.
+/// Writes the status if it has changed.
 pub(super) async fn publish(resource: &Backup, stage: &Stage, context: &Context) -> Result<(), ReconcileError> {
     if !write(resource, of(resource, stage), context).await? {
         return Ok(());
@@ -30,7 +30,7 @@ pub(super) async fn publish(resource: &Backup, stage: &Stage, context: &Context)
     Ok(())
 }
 
-/// Writes a status where it is new; gives whether it was written.
+/// Writes the status if it has changed. Returns whether it was written.
 pub(super) async fn write(resource: &Backup, new: BackupStatus, context: &Context) -> Result<bool, ReconcileError> {
     if resource.status.as_ref() == Some(&new) {
         return Ok(false);
@@ -53,7 +53,7 @@ fn of(resource: &Backup, stage: &Stage) -> BackupStatus {
     let conditions = judge(stage)
         .into_iter()
         .map(|(kind, status, reason, message)| condition(&before.conditions, kind, status, reason, message, generation))
-        // It belongs to `status.verification`, which stays.
+        // Keep this condition: it belongs to `status.verification`, which is kept too.
         .chain(condition_of(resource, ConditionType::RestoreVerified).cloned())
         .collect();
     let mut status = BackupStatus { observed_generation: generation, conditions, ..before };
@@ -74,7 +74,7 @@ fn of(resource: &Backup, stage: &Stage) -> BackupStatus {
 
 fn at(milliseconds: u64) -> Option<Time> {
     let milliseconds = i64::try_from(milliseconds).ok()?;
-    // A status' times have no fractions.
+    // Times in a status are whole seconds.
     Timestamp::from_second(milliseconds / 1000).ok().map(Time)
 }
 

@@ -1,6 +1,5 @@
-//! Which backup of a cluster is the next to get a pod that restores it: the one that has waited longest. Whether there is a pod
-//! already, the API server says; the first in the line is the only one that asks it and makes one. So only the order is lost when
-//! the operator ends.
+//! Picks the backup of a cluster that gets the next verification pod: the one that has waited longest. Only the first
+//! in line asks the API server whether a pod exists, and creates one. So an operator restart loses only the order.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -11,16 +10,16 @@ use ferrymq_api::Backup;
 use kube::ResourceExt;
 use tokio::time::Instant;
 
-/// Who did not ask for so long has lost its place: it may be gone, or not be wanted any more.
+/// A backup that has not asked for this long loses its place: it may be deleted, or no longer need verification.
 const AWAY: Duration = Duration::from_secs(60);
 
-/// The backups that wait, of all clusters, in the order in which they came, and when each asked last.
+/// The waiting backups of all clusters in order of arrival, each with the time it last asked.
 #[derive(Default)]
 pub(crate) struct Turns(Mutex<Vec<(Who, Instant)>>);
 
 #[derive(Clone, PartialEq, Eq)]
 struct Who {
-    /// With its namespace.
+    /// Namespace and name.
     cluster: (Option<String>, String),
     backup: String,
 }
@@ -32,7 +31,7 @@ impl Who {
 }
 
 impl Turns {
-    /// Whether it is this backup's turn. It has a place either way, for as long as it asks again soon.
+    /// Returns whether it is this backup's turn. Either way it has a place in line for as long as it keeps asking.
     pub(super) fn ask(&self, backup: &Backup) -> bool {
         let who = Who::of(backup);
         let mut line = self.line();
@@ -44,7 +43,7 @@ impl Turns {
         line.iter().find(|(it, _)| it.cluster == who.cluster).is_some_and(|(first, _)| *first == who)
     }
 
-    /// Its pod is made: for another one it waits behind all others.
+    /// Removes `backup` from the line once its pod is created. For another pod it must wait behind all others.
     pub(super) fn leave(&self, backup: &Backup) {
         let who = Who::of(backup);
         self.line().retain(|(it, _)| *it != who);

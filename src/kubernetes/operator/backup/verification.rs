@@ -1,5 +1,5 @@
-//! A backup is restored to see whether it can be: a pod does it, and says how it went by its exit code and its last words.
-//! One backup of a cluster has a pod at a time, and the others wait for their turn (`turns.rs`).
+//! Verifies a backup by restoring it in a pod, which reports the result through its exit code and termination message.
+//! Only one backup of a cluster has a pod at a time; the others wait for their turn (`turns.rs`).
 
 use std::time::Duration;
 
@@ -31,47 +31,48 @@ use crate::{
     times::since,
 };
 
-/// How long after a pod that could not look, or after a backup that could not be restored, it is tried again.
+/// Retry delays: after a pod could not run the check, and after a backup proved not restorable.
 const AGAIN: Duration = Duration::from_secs(60);
 const AGAIN_REFUSED: Duration = Duration::from_secs(3600);
 
-/// When a pod is waited for no more: so long after it ended or was to be gone, or after it began, when it has had its six hours.
+/// When a pod counts as abandoned: this long after it ended or was due to be deleted, or this long after it started,
+/// which is past its six-hour deadline.
 const LEFT_AFTER_END: Duration = Duration::from_secs(600);
 const LEFT_AFTER_START: Duration = Duration::from_secs(7 * 3600);
 
-/// The exit code that says: not as it was backed up.
+/// The exit code for a restore that does not match what was backed up.
 const NOT_RESTORABLE: i32 = 1;
 
-/// What is known of it.
+/// The current stage of a verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It goes on by itself.
+    /// Waiting; will continue without intervention.
     Waits(String),
-    /// It was restored, and was as it had been.
+    /// The restored data matched the backup.
     Verified(String),
-    /// It was not.
+    /// The verification failed.
     Refused(String),
 }
 
-/// How it ended that a backup was restored; none where it did not end yet, or nobody asked for it.
+/// Returns when the verification ended and whether it passed. `None` if it has not ended or was never requested.
 pub(crate) fn ended(resource: &Backup) -> Option<(Timestamp, bool)> {
     let at = resource.status.as_ref()?.verification.as_ref()?.time.as_ref()?.0;
     let verdict = condition_of(resource, ConditionType::RestoreVerified);
     Some((at, verdict.is_some_and(|verdict| verdict.status == "True")))
 }
 
-/// Somebody asked for it, and it did not end yet.
+/// Whether a verification was requested and has not ended yet.
 pub(crate) fn is_under_way(resource: &Backup) -> bool {
     let asked = resource.annotations().get(VERIFY_ANNOTATION);
     let known = resource.status.as_ref().and_then(|status| status.verification.as_ref());
     asked.is_some_and(|asked| known.is_none_or(|known| known.request != *asked || known.time.is_none()))
 }
 
-/// Brings it a step closer to its end, where somebody asked for it. The backup is in the archive.
+/// Advances the verification of a complete backup by one step, if one was requested.
 pub(super) async fn step(resource: &Backup, context: &Context) -> Result<Action, ReconcileError> {
     let api = Api::<Pod>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
     let Some(request) = resource.annotations().get(VERIFY_ANNOTATION) else {
-        // Who asked has taken that back, and others would wait for a pod that nobody looks at.
+        // The request was withdrawn. Remove the pod, or other backups would wait for a pod that nobody monitors.
         if resource.status.as_ref().is_some_and(|status| status.verification.is_some()) {
             remove(&api, resource).await?;
         }
@@ -95,7 +96,7 @@ pub(super) async fn step(resource: &Backup, context: &Context) -> Result<Action,
         Some(pod) if pod.metadata.deletion_timestamp.is_some() => {
             (Stage::Waits("an earlier pod ends".to_owned()), QUICK)
         }
-        // It may have read the archive before what made somebody ask anew.
+        // The pod may have read the archive before the change that prompted the new request.
         Some(pod) if pod.annotations().get(VERIFY_ANNOTATION).is_some_and(|made_for| made_for != request) => {
             remove(&api, resource).await?;
             (Stage::Waits("an earlier pod ends".to_owned()), QUICK)
@@ -112,14 +113,15 @@ pub(super) async fn step(resource: &Backup, context: &Context) -> Result<Action,
     Ok(Action::requeue(next))
 }
 
-/// The pod of the name that a backup's has.
+/// Returns the pod that has the name of this backup's verification pod, if any.
 async fn there(api: &Api<Pod>, resource: &Backup) -> Result<Option<Pod>, ReconcileError> {
     let name = names::verification_pod(&resource.name_any());
     api.get_opt(&name).await.map_err(|source| ReconcileError::Read { what: format!("Pod {name}"), source })
 }
 
-/// Whether a pod was made for this very backup. Who may make a `Backup` is not to have others' pods deleted, or told what they
-/// said; nor does the pod of an earlier one of this name say anything of this one.
+/// Whether `pod` was created for this exact backup. The right to create a `Backup` must not allow deleting other
+/// people's pods or reading their messages. And the pod of an earlier backup with the same name says nothing about this
+/// one.
 fn is_of(pod: &Pod, resource: &Backup) -> bool {
     controller(pod).is_some_and(|owner| resource.metadata.uid.as_ref() == Some(&owner.uid))
 }
@@ -158,7 +160,8 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     }
     match api.create(&PostParams::default(), &pod).await {
         Ok(_) => {
-            // Only now, so that the next one finds the pod. One that is refused stays the first, and goes on saying why.
+            // Leave the line only now, so that the next backup finds the pod. A backup whose pod is refused stays
+            // first, and keeps reporting why.
             context.turns.leave(resource);
             Ok((Stage::Waits(format!("pod {} is made, which restores it", pod.name_any())), QUICK))
         }
@@ -171,8 +174,8 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     }
 }
 
-/// Whether a single broker archives to a claim that is not known to be for several machines. On another machine the pod would
-/// wait for that volume, and could get it as the broker lets go of it, which then does not start.
+/// Whether a single broker archives to a claim that is not known to be `ReadWriteMany`. On another machine the pod
+/// would wait for that volume, and could take it when the broker releases it. The broker then could not start.
 async fn is_archive_on_one_machine(cluster: &Cluster, context: &Context) -> Result<bool, ReconcileError> {
     let name = cluster.backup.as_ref().and_then(|backup| backup.source.claim());
     let Some(name) = name.filter(|name| cluster.replicas == 1 && names::is_plain(name)) else { return Ok(false) };
@@ -184,20 +187,22 @@ async fn is_archive_on_one_machine(cluster: &Cluster, context: &Context) -> Resu
     Ok(!modes.iter().any(|mode| mode == "ReadWriteMany"))
 }
 
-/// The pods that restore a backup of the same cluster as this one. As the API server has them now.
+/// Lists the verification pods of the same cluster as `pod`, directly from the API server.
 async fn alike(api: &Api<Pod>, pod: &Pod) -> Result<Vec<Pod>, ReconcileError> {
     let listed = api.list(&ListParams::default().labels(&selector(pod))).await;
     let what = "the pods that restore backups".to_owned();
     Ok(listed.map_err(|source| ReconcileError::Read { what, source })?.items)
 }
 
-/// The operator's own labels of a pod. Those of its identity come from the spec, which may have changed since another was made.
+/// Builds a selector from the operator's own labels on `pod`. Its identity labels come from the spec, which may have
+/// changed since another pod was created.
 fn selector(pod: &Pod) -> String {
     let own = pod.labels().iter().filter(|(key, _)| key.starts_with("app.kubernetes.io/"));
     own.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
-/// Whether a pod should be gone long since, and may stay for ever: it finds no machine, that is lost, or no backup looks after it.
+/// Whether a pod is long overdue and may stay for ever: it cannot be scheduled, its machine is lost, or no backup
+/// manages it.
 fn is_left(pod: &Pod, now: Timestamp) -> bool {
     let is_over = |time: Option<&Time>, limit: Duration| time.is_some_and(|time| since(time.0, now) > limit);
     let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
@@ -236,8 +241,8 @@ fn judge(pod: &Pod) -> Stage {
     }
 }
 
-/// Whether it ended well; none where it did not end yet. The container says so before the pod: the sidecar of a mesh keeps that
-/// running until its deadline, or fails by itself.
+/// Returns whether the pod succeeded, or `None` if it has not ended. The container's exit code takes precedence over
+/// the pod's phase, because a mesh sidecar may keep the pod running until its deadline, or fail on its own.
 fn outcome(pod: &Pod) -> Option<bool> {
     match (terminated(pod), pod.status.as_ref()?.phase.as_deref()) {
         (Some(ended), _) => Some(ended.exit_code == 0),
@@ -271,7 +276,7 @@ fn last_line(said: &str) -> &str {
     said.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or(said)
 }
 
-/// Removes its pod, where that is there.
+/// Deletes the backup's verification pod, if it exists.
 async fn remove(api: &Api<Pod>, resource: &Backup) -> Result<(), ReconcileError> {
     let Some(pod) = there(api, resource).await?.filter(|pod| is_of(pod, resource)) else { return Ok(()) };
     let name = pod.name_any();

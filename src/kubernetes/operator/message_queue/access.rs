@@ -1,5 +1,6 @@
-//! Who may come to a listener, and how from elsewhere, while brokers have it with another port than the spec says, or without
-//! its TLS, or the spec has it no more. What is closed is closed at once; what is opened for TLS waits until that is spoken. Pure.
+//! Decides who may reach a listener, and how it is exposed, while brokers still run it on another port than the spec
+//! says, without its TLS, or after it was removed from the spec. Restrictions apply at once; wider access that is meant
+//! for TLS waits until the brokers use TLS. Pure.
 
 use ferrymq_api::{Cluster, ExposeType, ListenerPort};
 use kube::ResourceExt;
@@ -12,7 +13,7 @@ use crate::{
     plain,
 };
 
-/// Whether a broker that starts with this file speaks TLS at its listener of that name, where it has one.
+/// Whether listener `name` uses TLS in the broker configuration `file`. `None` if there is no such listener.
 pub(super) fn speaks_tls(file: &str, name: &str) -> Option<bool> {
     // The file may be of another version.
     let file: Value = plain::from_text(file)?;
@@ -20,19 +21,19 @@ pub(super) fn speaks_tls(file: &str, name: &str) -> Option<bool> {
     Some(!listener["tls"].is_null())
 }
 
-/// A listener that brokers still have, for those whom the spec's one of its name lets come.
+/// Returns the listener that brokers still run, with the access rules of the spec's listener of the same name.
 pub(super) fn narrowed(cluster: &Cluster, old: &ListenerPort) -> ListenerPort {
     let new = cluster.listeners.iter().find(|new| new.name == old.name);
     new.map_or_else(|| old.clone(), |new| meanwhile(old, new, new.tls && !old.tls))
 }
 
-/// Keeps a listener of which neither the spec nor the record says how it was last from being opened to more than it is. Where its
-/// Services were last written as something else, or are gone, none is planned: the one for all brokers stays as it is.
+/// Prevents wider access to a listener whose last state is in neither the spec nor the record. If its Services were
+/// last written with other content, or are gone, none is planned: the Service for all brokers stays as it is.
 pub(super) fn open_no_wider(cluster: &Cluster, listener: &mut ListenerPort, observed: &Observed) {
     let_no_more_in(listener, observed);
     let mut alone = cluster.clone();
     alone.listeners = vec![listener.clone()];
-    // Those of the other brokers are as that of the first.
+    // The other brokers' Services look like the first broker's.
     let is_as_written = exposed_services(&alone, 1).into_iter().all(|(name, service)| {
         Object::new(Kind::Service, name, &service).is_ok_and(|planned| was_written(&planned, observed))
     });
@@ -41,7 +42,7 @@ pub(super) fn open_no_wider(cluster: &Cluster, listener: &mut ListenerPort, obse
     }
 }
 
-/// Gives a listener the peers that it has in the NetworkPolicy, where its own may be more.
+/// Replaces a listener's peers with those in the NetworkPolicy, if its own might admit more clients.
 pub(super) fn let_no_more_in(listener: &mut ListenerPort, observed: &Observed) {
     let peers = widening::policy_of(observed).and_then(|policy| widening::peers(policy, &listener.name));
     if let Some(peers) = peers.filter(|peers| !is_within(&listener.from, peers)) {
@@ -49,7 +50,7 @@ pub(super) fn let_no_more_in(listener: &mut ListenerPort, observed: &Observed) {
     }
 }
 
-/// Whether an object is there, and was last written as this.
+/// Whether the object exists and was last written as `planned`.
 fn was_written(planned: &Object, observed: &Observed) -> bool {
     // Without the status, Services of a listener that the spec does not have are found among the surplus.
     let surplus = observed.surplus.iter().filter_map(|surplus| surplus.going(planned.kind, &[]));
@@ -59,7 +60,8 @@ fn was_written(planned: &Object, observed: &Observed) -> bool {
     mark.is_some_and(|mark| planned.value["metadata"]["annotations"][WRITTEN_ANNOTATION] == *mark)
 }
 
-/// The old listener until it is the new one. It gets no new Services; and where it lacks the TLS that is asked for, no new peers.
+/// Returns the listener to use during the change from `old` to `new`. It gets no new Services and, if it lacks the
+/// requested TLS, no new peers.
 pub(super) fn meanwhile(old: &ListenerPort, new: &ListenerPort, lacks_tls: bool) -> ListenerPort {
     let mut listener = old.clone();
     if !lacks_tls || is_within(&new.from, &old.from) {
@@ -77,7 +79,7 @@ pub(super) fn meanwhile(old: &ListenerPort, new: &ListenerPort, lacks_tls: bool)
     listener
 }
 
-/// Whether a list of who may come surely lets nobody in whom the old one does not. An empty one lets everybody in.
+/// Whether the allowlist `new` is certain to admit nobody that `old` rejects. An empty list admits everybody.
 pub(super) fn is_within<T: PartialEq>(new: &[T], old: &[T]) -> bool {
     old.is_empty() || (!new.is_empty() && new.iter().all(|peer| old.contains(peer)))
 }

@@ -1,5 +1,5 @@
-//! What is done besides writing objects: the cluster is formed, its user is told, one pod is replaced. At most one such act
-//! a reconcile; the next one sees what became of it.
+//! Actions other than writing objects: form the cluster, send it its user, replace one pod. A reconcile takes at most
+//! one such action; the next one observes the result.
 
 use std::time::Duration;
 
@@ -39,33 +39,34 @@ use crate::{
 /// How long a broker may take to form the cluster: it asks every member.
 const FORMING_PATIENCE: Duration = Duration::from_secs(20);
 
-/// How soon brokers are told their user again that have lost it once more, at first: one that is behind shows another for long.
+/// The initial backoff for resending the default user to brokers that have lost it again. A lagging broker reports
+/// another user for a long time.
 const TOLD_AGAIN: Duration = Duration::from_secs(5);
 
-/// What was done, as far as the status has to know it.
+/// The results of the actions, as far as the status needs them.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Done {
-    /// The record of the forming, where it has changed.
+    /// The formation record, if it has changed.
     pub(crate) formation: Option<FormationRecord>,
-    /// The state of the credentials that the brokers were told.
+    /// The version of the credentials that was sent to the brokers.
     pub(crate) credentials_version: Option<String>,
-    /// Why forming did not succeed, as the broker says it.
+    /// The broker's reason why forming failed.
     pub(crate) forming_refused: Option<(Reason, String)>,
-    /// Why no broker is restarted now, where one is to be.
+    /// Why a pending restart has to wait.
     pub(crate) restart_waits: Option<String>,
     /// The broker that was just restarted.
     pub(crate) restarted: Option<String>,
-    /// Why a broker cannot be emptied, as the brokers say it.
+    /// The brokers' reason why a broker cannot be emptied.
     pub(crate) scale_refused: Option<String>,
-    /// Why a volume cannot grow, as the API server says it.
+    /// The API server's reason why a volume cannot grow.
     pub(crate) growth_refused: Option<String>,
-    /// What the API server did not give or take.
+    /// A failed read from or write to the API server.
     pub(crate) setback: Option<Trouble>,
     /// Whether the brokers have the virtual hosts of the spec.
     pub(crate) virtual_hosts: virtual_hosts::Outcome,
 }
 
-/// What was done before something did not go on is noted as well.
+/// On an error, `done` still records the actions taken before it.
 pub(crate) async fn carry_out(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -133,8 +134,8 @@ pub(crate) async fn carry_out(
     Ok(())
 }
 
-/// What is done for brokers that run, whatever becomes of the cluster's objects: volumes fill up, and machines go, also while
-/// somebody refuses a StatefulSet.
+/// Maintains the running brokers, whether or not the cluster's objects can be written: volumes fill up and machines
+/// disappear even while a StatefulSet is being rejected.
 pub(crate) async fn look_after(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -163,8 +164,8 @@ pub(crate) async fn look_after(
     done.virtual_hosts = virtual_hosts::reconcile(resource, cluster, &own, observed, context).await;
 }
 
-/// What is done for brokers that run while nothing else can be: who may log in does not depend on the spec or on the StatefulSet,
-/// and a password that has leaked cannot wait.
+/// Maintains the users of running brokers when nothing else can be done. Logins depend on neither the spec nor the
+/// StatefulSet, and a leaked password cannot wait.
 pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     // Until then the Secrets may be somebody else's.
@@ -173,7 +174,7 @@ pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observe
     }
 }
 
-/// Tells the cluster's own brokers, whatever others there are.
+/// Updates the users on the cluster's own brokers, regardless of any other brokers.
 async fn tell_who_may_log_in(
     resource: &MessageQueue,
     own: &[u32],
@@ -187,8 +188,8 @@ async fn tell_who_may_log_in(
     }
 }
 
-/// Does something that what comes next does not depend on: what is refused of it is noted, tried again ever more seldom, and
-/// keeps no broker from being looked after.
+/// Runs an action that later steps do not depend on. A refusal is recorded and retried with backoff, and does not block
+/// the maintenance of any broker.
 async fn aside<T>(
     what: &str,
     cluster: &Cluster,
@@ -232,14 +233,14 @@ async fn form(cluster: &Cluster, record: &FormationRecord, observed: &Observed) 
         }),
     };
     let is_there = |member: &&Member| observed.node(member.ordinal).is_some_and(|node| node.uuid == member.uuid);
-    // Who was given its place already goes on with what was begun.
+    // Prefer a member that already has a cluster ID: it continues the formation that was started.
     let has_no_place = |member: &&Member| observed.node(member.ordinal).is_none_or(|node| node.cluster_id.is_none());
     let member = formation.members.iter().filter(is_there).min_by_key(has_no_place).ok_or(ReconcileError::NoMember)?;
     let client = client(observed, member.ordinal)?.ok_or(ReconcileError::NoMember)?;
     Ok(client.with_timeout(FORMING_PATIENCE).form(&formation).await?)
 }
 
-/// What kind of refusal it is where a cluster is not formed.
+/// Returns the condition reason for a failure to form the cluster.
 fn refusal(cluster: &Cluster, error: &ReconcileError) -> Reason {
     let ReconcileError::Broker(error) = error else { return Reason::FormationRefused };
     match error.refusal().map(|refusal| refusal.reason) {
@@ -258,17 +259,18 @@ fn user(observed: &Observed) -> NewUser {
     }
 }
 
-/// Which state of the Secret is told, and to how many members with which newest one. A cluster may have been recovered, unseen, by
-/// a broker that missed what was told: it has fewer members then, or newer ones.
+/// Combines the Secret's version with the member count and the newest member's ID. The cluster may have been recovered,
+/// unnoticed, from a broker that missed the update; it then has fewer members, or newer ones.
 fn credentials_version(observed: &Observed, members: Option<(usize, u64)>) -> Option<String> {
     let members = members.map(|(count, newest)| format!("{count}-{newest}/"));
     Some(format!("{}/{}", observed.credentials.version.as_ref()?, members.unwrap_or_default()))
 }
 
-/// Tells the brokers the user of the Secret, where they were not told of this state of it: after the cluster was formed, as
-/// an earlier try may have done that with another password; after it was found on retained volumes, after somebody changed the
-/// Secret, when it has other members, and when they show another stamp than the one that they answered with. Whoever was let in
-/// by a `User` that went meanwhile is let in no more. See docs/decisions/0041-brokers-say-which-default-user-they-have.md.
+/// Sends the Secret's user to the brokers unless they already got this version. That happens after forming (an earlier
+/// attempt may have formed the cluster with another password), after the cluster was found on retained volumes, after
+/// the Secret or the membership changed, and when the brokers report a different stamp than they answered with. Also
+/// removes users whose `User` was deleted in the meantime. See
+/// docs/decisions/0041-brokers-say-which-default-user-they-have.md.
 async fn tell_credentials(
     resource: &MessageQueue,
     own: &[u32],
@@ -280,9 +282,9 @@ async fn tell_credentials(
     let members = view.map(|view| (view.nodes.len(), view.nodes.iter().map(|node| node.id).max().unwrap_or_default()));
     let Some(version) = credentials_version(observed, members) else { return };
     let told = resource.status.as_ref().and_then(|status| status.credentials_version.as_ref());
-    // Where the members are not known now, the state of the Secret decides alone.
+    // If the members are currently unknown, only the Secret's version is compared.
     let answered = told.and_then(|told| told.strip_prefix(version.as_str()));
-    // A broker that hears of no leader may have missed what was told.
+    // A broker that knows no leader may have missed the update.
     let shown = view.filter(|view| view.catalogue_leader.is_some()).and_then(|view| view.user_stamp.as_deref());
     let key = || format!("default user of {}", resource.uid().unwrap_or_default());
     if let Some(answered) = answered
@@ -290,7 +292,7 @@ async fn tell_credentials(
     {
         return;
     }
-    // What the Secret lacks is made up: nobody could log in with it before it is written.
+    // Values missing from the Secret are generated, and nobody could log in with them before the Secret is written.
     let secret = observed.secret(&names::default_user_secret(&resource.name_any()));
     if !secret.is_some_and(|secret| ["username", "password"].iter().all(|key| secret_text(&secret, key).is_some())) {
         return;
@@ -325,7 +327,7 @@ async fn tell_credentials(
     tracing::warn!(cluster = %resource.name_any(), error = why, "the brokers were not told yet who may log in");
 }
 
-/// What there is to say where the cluster's own user is to have the name of a declared one.
+/// The problem to report if the default user would get the name of a declared user.
 fn name_is_declared(resource: &MessageQueue, username: &str) -> Trouble {
     Trouble {
         reason: Reason::UserConflict,
@@ -339,7 +341,8 @@ fn name_is_declared(resource: &MessageQueue, username: &str) -> Trouble {
     }
 }
 
-/// Lets nobody in any more whose `User` is gone without the brokers knowing it: now and then, and when they may have gone back.
+/// Removes users whose `User` was deleted without the brokers knowing. Runs periodically, and when the brokers may have
+/// reverted to an older state.
 async fn remove_orphans(resource: &MessageQueue, own: &[u32], observed: &Observed, context: &Context) {
     #[cfg(test)]
     if crate::model::Flaw::KeepOrphans.is_set() {
@@ -361,7 +364,7 @@ pub(crate) fn serving(observed: &Observed) -> Vec<u32> {
     observed.brokers.keys().filter(serving).copied().collect()
 }
 
-/// Those that serve, and belong to the cluster that the resource has recorded.
+/// Returns the brokers that serve and belong to the cluster recorded in the resource.
 pub(crate) fn own_serving(resource: &MessageQueue, observed: &Observed) -> Vec<u32> {
     let Some(id) = recorded_id(resource) else { return Vec::new() };
     let is_own = |ordinal: &u32| observed.node(*ordinal).is_some_and(|node| node.cluster_id.as_deref() == Some(id));
@@ -412,7 +415,7 @@ async fn restart(
     }
 }
 
-/// Why a pod is not deleted from a machine that may be being emptied, as part of a sentence.
+/// Explains, as a sentence fragment, why a pod is not deleted from a machine that may be draining.
 fn why_kept_on(machine: &str) -> String {
     format!(
         "its machine {machine} is cordoned or being emptied, and could take along what no majority of the others has; \
@@ -427,7 +430,7 @@ async fn safe_to_stop(observed: &Observed, ordinal: u32) -> Result<ferrymq_admin
     Ok(client.safe_to_stop().await?)
 }
 
-/// Removes a pod whose machine is dead: this one, and no other of its name.
+/// Force-deletes a pod whose machine is dead, but never another pod of the same name.
 async fn force(
     resource: &MessageQueue,
     ordinal: u32,
@@ -455,7 +458,8 @@ async fn force(
     }
 }
 
-/// Takes a pod away, this one and no other of its name: its volume stays, and the StatefulSet makes it anew.
+/// Evicts or deletes a pod, but never another pod of the same name. Its volume stays, and the StatefulSet recreates the
+/// pod.
 async fn replace(
     resource: &MessageQueue,
     ordinal: u32,
@@ -481,7 +485,7 @@ async fn replace(
             context.tell(resource, EventType::Normal, "RestartingBroker", "Restart", note).await;
         }
         Ok(Some(said)) => {
-            // One that is ready waits for its budget on any machine: no drain is to be called off for that.
+            // A ready pod waits for the disruption budget on any machine, so that is no reason to cancel a drain.
             let why = match drained.filter(|_| is_shut || !is_ready(pod)) {
                 Some(machine) => why_kept_on(&machine),
                 None => format!("no broker may be evicted now: {said}"),

@@ -1,9 +1,10 @@
-//! What admission makes of the template of the brokers' pods: an image from a mirror or by its digest, larger requests, a sidecar.
-//! Writing it again changes nothing. So the template that the API server answered with stands for the one that was written, for
-//! as long as it stays so; and all that is decided goes by the one that was written.
+//! Handles changes that admission makes to the brokers' pod template: a mirrored or digest-pinned image, larger
+//! requests, a sidecar. Writing the template again would change nothing. So the template that the API server returned
+//! stands in for the written one as long as it is unchanged, and all decisions use the written one.
 //!
-//! Only the template, and not what makes a broker of it: `replicas`, `OnDelete` and the annotations are as they are wanted, or the
-//! StatefulSet is `Overwritten`. An operator that starts knows no answer, and writes once more to get one.
+//! This covers only the template, and not the parts essential to a broker: `replicas`, `OnDelete` and the annotations
+//! must be as desired, or the StatefulSet is `Overwritten`. A freshly started operator has no response yet, and writes
+//! once more to get one.
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
@@ -18,20 +19,20 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(crate) struct Admitted {
     written: Value,
-    /// The mark of what it answered.
+    /// The `mark` of the API server's response.
     answer: Value,
 }
 
 impl Admitted {
-    /// Nothing where the template is as it was written, or is none of a broker any more.
+    /// Returns `None` if the template is unchanged, or no longer describes a broker.
     pub(super) fn of(written: &Value, answer: &Value) -> Option<Self> {
         let (wanted, there) = (template(written), template(answer));
         (!is_there(wanted, there) && is_intact(wanted, there))
             .then(|| Self { written: written.clone(), answer: mark(answer) })
     }
 
-    /// Gives a StatefulSet that was read the template that was written, where it has the one that came of that. Not where
-    /// somebody else has put something in just before the write: that is in the answer too, and is to be seen and taken out.
+    /// Puts the written template into `set` if `set` has the admitted version of it. Does nothing if somebody else
+    /// added something just before the write: the response contains that too, and it must be detected and removed.
     pub(super) fn show_as_written(&self, set: &mut DynamicObject) {
         let Ok(there) = serde_json::to_value(&*set) else { return };
         if mark(&there) == self.answer
@@ -47,14 +48,14 @@ fn template(set: &Value) -> &Value {
     &set["spec"]["template"]
 }
 
-/// This template, and which write it came of: the answer to a later one may have been lost. No fingerprint, as another template
-/// can be made to have the same.
+/// Returns the template together with the write that produced it, because the response to a later write may have been
+/// lost. Not a fingerprint, because a colliding template can be crafted.
 fn mark(set: &Value) -> Value {
     json!([set["metadata"]["annotations"][WRITTEN_ANNOTATION], template(set)])
 }
 
-/// Whether pods of this template have the labels, the file and the volumes of a broker, which is started, probed and stopped as
-/// it is wanted.
+/// Whether pods of the template `there` have a broker's labels, configuration file and volumes, and start, probe and
+/// stop the broker as `wanted` does.
 fn is_intact(wanted: &Value, there: &Value) -> bool {
     let (Some(Value::Object(fields)), Some(admitted)) = (broker(wanted), broker(there)) else { return false };
     is_there(&wanted["metadata"], &there["metadata"])

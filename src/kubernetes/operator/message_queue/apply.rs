@@ -1,5 +1,5 @@
-//! The writes of Kubernetes objects, in the order in which the pods need them. What is there already as it is wanted is not
-//! written again.
+//! Writes the Kubernetes objects in the order in which the pods need them. Objects that are already up to date are
+//! skipped.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,10 +22,10 @@ use crate::{
     objects::{Kind, Object, controller, difference, fingerprint, is_there, other_writers},
 };
 
-/// How often the same object is written as the same before it counts as written in vain.
+/// How many identical writes of an object it takes to consider them futile.
 const IN_VAIN: u32 = 5;
 
-/// Where the spec of a StatefulSet says when Kubernetes deletes its claims.
+/// The StatefulSet spec field that says when Kubernetes deletes its claims.
 const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
 
 /// An object that was written.
@@ -33,15 +33,16 @@ const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
 pub(crate) struct Written {
     /// Its kind and name.
     pub(crate) title: String,
-    /// There was none of that name.
+    /// The object did not exist before.
     pub(crate) is_new: bool,
 }
 
-/// Writes what differs, and gives what was written. What is refused of that which brokers' pods can do without is noted, and
-/// keeps nothing else from being done; but no listener is exposed, or to more, before the NetworkPolicy says who may come. One
-/// that is held, for the Services that are `awaited`, does not: it has the peers of before for a listener.
+/// Writes the objects that differ and returns them. If an object that pods can do without is refused, this is recorded
+/// and blocks nothing else. However, no listener is exposed, or exposed more widely, before the NetworkPolicy says who
+/// may connect. A policy that is held back for the `awaited` Services does not count: it still has a listener's
+/// previous peers.
 ///
-/// Behind what pods need and is refused, only that is written which shuts somebody out.
+/// Once an object that pods need is refused, only changes that restrict access are written.
 pub(crate) async fn write(
     cluster: &Cluster,
     objects: &[Object],
@@ -51,7 +52,8 @@ pub(crate) async fn write(
     setback: &mut Option<Trouble>,
 ) -> Result<Vec<Written>, ReconcileError> {
     let (mut written, mut fought_for, mut refused) = (Vec::new(), None, None);
-    // Only a policy that is seen or written counts: one that was refused is not tried each time, nor is somebody else's written.
+    // The policy counts only once it is observed or written: a refused policy is not retried every time, and a foreign
+    // one is not written.
     let mut awaits_policy = cluster.network_policy.is_some();
     for object in objects {
         let there = observed.objects.get(&(object.kind, object.name.clone()));
@@ -74,7 +76,8 @@ pub(crate) async fn write(
         if refused.is_some() && !only_shuts_out(object, there.as_ref(), observed) {
             continue;
         }
-        // A Service that the policy is held for cannot wait for the end of that, nor does one that is to let fewer in.
+        // A Service that the policy waits for cannot itself wait for the policy. A Service that narrows access does not
+        // wait either.
         let narrows = there.as_ref().is_some_and(|there| lets_more_in(there, &object.value));
         let awaits_release = !awaited.is_empty() && !awaited.contains(&object.name) && !narrows;
         if (awaits_policy || awaits_release) && exposes(cluster, object, there.as_ref()) {
@@ -103,7 +106,7 @@ pub(crate) async fn write(
                 tracing::info!(cluster = %name, %namespace, object = %title, "written");
                 written.push(Written { title, is_new: there.is_none() });
             }
-            // The others are not to suffer by who fights for this one.
+            // A fight over this object must not block the others.
             Err(error @ ReconcileError::Overwritten { .. }) => {
                 fought_for.get_or_insert(error);
             }
@@ -113,8 +116,8 @@ pub(crate) async fn write(
     refused.or(fought_for).map_or(Ok(written), Err)
 }
 
-/// Whether writing an object lets nobody new in, and may shut somebody out. No more than that may get ahead of the ConfigMap: a
-/// listener that the spec has no more is planned as it is recorded there, which may be for more than it is open to by now.
+/// Whether writing an object can only restrict access. Only such writes may get ahead of the ConfigMap: a listener that
+/// was removed from the spec is planned from the record there, which may allow more than is currently open.
 fn only_shuts_out(object: &Object, there: Option<&Value>, observed: &Observed) -> bool {
     match (object.kind, there) {
         (Kind::NetworkPolicy, Some(there)) => has_fewer_peers(&object.value, there),
@@ -124,16 +127,16 @@ fn only_shuts_out(object: &Object, there: Option<&Value>, observed: &Observed) -
     }
 }
 
-/// Whether writing an object opens a way to a listener: its Service is new, or lets in some whom it did not so far.
+/// Whether writing an object exposes a listener: its Service is new, or admits clients that it did not before.
 fn exposes(cluster: &Cluster, object: &Object, there: Option<&Value>) -> bool {
     object.kind == Kind::Service
         && ![names::nodes_service(&cluster.name), names::client_service(&cluster.name)].contains(&object.name)
         && there.is_none_or(|there| lets_more_in(&object.value, there))
 }
 
-/// Somebody who changes an object back each time it is written (a webhook, another controller), or deletes it, is not
-/// answered for ever: after some times the object is written seldom, and it is said. Returns what is to be said where it is
-/// written once more.
+/// Limits fights with a webhook or another controller that reverts or deletes an object after every write. After a few
+/// attempts the writes back off and the conflict is reported. Returns the error to report if the object is written once
+/// more.
 fn in_vain(
     key: &str,
     object: &Object,
@@ -156,11 +159,12 @@ fn in_vain(
     Ok(Some(overwritten(object, there, pause)))
 }
 
-/// What becomes of an object each time that it is written, and by whom.
+/// Describes what happens to an object after every write, and who does it.
 fn overwritten(object: &Object, there: Option<&Value>, again: Duration) -> ReconcileError {
     let owns_claims = there.is_some_and(|there| there["spec"][RETENTION]["whenDeleted"] == "Delete");
     let change = match there.and_then(|there| difference(&object.value, there)) {
-        // Whatever else differs: who sees a cluster stalled may well delete it, to make it anew on its volumes.
+        // This outranks other differences: a user who sees a stalled cluster may well delete it, to recreate it on its
+        // volumes.
         _ if owns_claims => format!(
             "deleting it or the MessageQueue would delete every claim, whatever reclaimPolicy says, as \
              spec.{RETENTION}.whenDeleted is set to Delete"
@@ -179,12 +183,12 @@ fn overwritten(object: &Object, there: Option<&Value>, again: Duration) -> Recon
     ReconcileError::Overwritten { what: object.title(), change, by, again }
 }
 
-/// What an object is to be written as.
+/// Identifies an object together with its desired content.
 fn key(namespace: &str, object: &Object) -> String {
     format!("{namespace} {} {}", object.title(), fingerprint(&object.value))
 }
 
-/// Writes one object over what is there; gives whether its kind is known at all.
+/// Writes one object over the existing one. Returns whether the API server knows its kind.
 pub(crate) async fn one(
     namespace: &str,
     object: &Object,
@@ -192,7 +196,7 @@ pub(crate) async fn one(
     context: &Context,
 ) -> Result<bool, ReconcileError> {
     let key = key(namespace, object);
-    // One that is to be something else by now is not changed back: a budget goes down and up with every broker that restarts.
+    // New desired content is not a revert: a budget goes down and up with every broker restart.
     context.overwritten.turned_to(&format!("{namespace} {} ", object.title()), &key);
     let in_vain = in_vain(&key, object, there, context)?;
     if let Some(there) = there.filter(|there| strays::are_in(there, &object.value) || strays::were_in(there)) {
@@ -206,13 +210,13 @@ pub(crate) async fn one(
     if !put(namespace, object, there, context).await? {
         return Ok(false);
     }
-    // Only what was taken can be changed back.
+    // Only an accepted write can be reverted.
     context.overwritten.failed(&key);
     in_vain.map_or(Ok(true), Err)
 }
 
-/// Asks what admission would make of a StatefulSet without pods: a policy that is newer than the last write shows only with the
-/// next one. Fewer pods are not asked about, as the brokers that go then hold nothing.
+/// Dry-runs a StatefulSet with zero replicas, because an admission policy added since the last write only shows on the
+/// next one. Other scale-downs are not checked: the brokers that they remove hold no data.
 async fn check_claims_stay(namespace: &str, object: &Object, context: &Context) -> Result<(), ReconcileError> {
     let api = object.kind.api(&context.client, namespace);
     let dry_run = PatchParams { dry_run: true, ..PatchParams::apply(FIELD_MANAGER).force() };
@@ -226,7 +230,7 @@ async fn check_claims_stay(namespace: &str, object: &Object, context: &Context) 
             again: Duration::ZERO,
         }),
         Ok(_) => Ok(()),
-        // With a webhook that has side effects no dry run is ever taken, and no cluster could be stopped.
+        // A webhook with side effects makes every dry run fail, so no cluster could ever be stopped.
         Err(error) if takes_no_dry_run(&error) => Ok(()),
         Err(source) => Err(ReconcileError::Write { what: object.title(), source }),
     }
@@ -241,7 +245,8 @@ async fn put(
     let api = object.kind.api(&context.client, namespace);
     let failed = |source| ReconcileError::Write { what: object.title(), source };
     if object.kind == Kind::Secret && there.is_none() {
-        // A password is made once: of two that try at the same time, the second one fails here and reads the first's.
+        // A password is generated only once: of two concurrent writers, the second fails here and reads the first
+        // one's.
         let object = serde_json::from_value(object.value.clone())
             .map_err(|source| ReconcileError::Malformed { what: object.title(), source })?;
         let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
@@ -249,14 +254,15 @@ async fn put(
         return Ok(true);
     }
     let mut value = object.value.clone();
-    // A Secret is made of what it held when it was read: a password that somebody has replaced or deleted since is not put back.
-    // Nor is the owner of the ConfigMap: that it has none is what keeps the volumes after `--cascade=orphan`.
+    // A Secret is built from its content at read time, and a password that was replaced or deleted since must not be
+    // restored. Nor must the ConfigMap's owner: its absence is what keeps the volumes after `--cascade=orphan`.
     if matches!(object.kind, Kind::Secret | Kind::ConfigMap)
         && let Some(read) = there.and_then(|there| there.get("metadata"))
         && let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut)
     {
-        // Applying makes what is gone whatever version it names, but not where it names a uid. A uid alone will not do for other
-        // kinds: over one that was made anew it is no conflict but invalid, which would stall the cluster.
+        // An apply recreates a deleted object whatever version it names, unless it names a uid. A uid alone does not
+        // work for the other kinds: a recreated object would make the request invalid rather than a conflict, which
+        // would stall the cluster.
         for field in ["resourceVersion", "uid"] {
             if let Some(as_read) = read.get(field) {
                 metadata.insert(field.to_owned(), as_read.clone());

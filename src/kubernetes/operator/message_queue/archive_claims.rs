@@ -1,5 +1,6 @@
-//! The claims of archives: the one that a cluster is archived on, and the one that it was restored from. They are somebody else's,
-//! and every broker's pod mounts them. A broker that runs goes on without; once it is stopped, it stays away.
+//! The archive claims: the one that a cluster archives to, and the one that it was restored from. The operator does not
+//! own them, but every broker pod mounts them. A running broker continues without them; once stopped, it cannot start
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,19 +22,20 @@ use crate::{
     names::{ARCHIVE, RESTORE, is_plain},
 };
 
-/// Why a new pod cannot count on a claim. One that is pending may only wait for its first pod.
+/// Why a new pod cannot rely on a claim. A pending claim may just be waiting for its first pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Missing,
-    /// It stays for the pods that have it, and no other one gets it.
+    /// Existing pods keep it, but no new pod can mount it.
     Terminating,
     /// Its volume is gone.
     Lost,
-    /// The API server does not say, for this reason.
+    /// Reading the claim failed with this error.
     Unread(String),
 }
 
-/// Those that cannot be counted on, by name: of the spec, and of what pods are made of until they may be restarted.
+/// Returns the unusable claims by name. Checks those in the spec and those in the pod template that applies until pods
+/// may be restarted.
 pub(super) async fn read(
     context: &Context,
     resource: &MessageQueue,
@@ -53,7 +55,7 @@ pub(super) async fn read(
                 Unusable::Lost
             }
             Ok(Some(_)) => continue,
-            // Only restarts wait for it, and not all else that a reconcile does.
+            // This blocks only restarts, not the rest of the reconcile.
             Err(error) => Unusable::Unread(shortened(&chain(&error))),
         };
         unusable.insert(name, why);
@@ -75,8 +77,8 @@ fn of_pods(template: &PodTemplateSpec) -> BTreeSet<String> {
         .collect()
 }
 
-/// Why a broker that is restarted now would not come back, where pods are made of what is `kept`, or else of the spec. What the
-/// old pods mount does not count: to restart them without a claim is the way out.
+/// Why a broker restarted now would not come back, given that pods are built from `kept`, or else from the spec. The
+/// old pods' mounts do not count: restarting them without the claim is the fix.
 pub(super) fn trouble(cluster: &Cluster, kept: Option<&Recipe>, observed: &Observed) -> Option<Trouble> {
     let mounted = kept.map_or_else(|| of_spec(cluster), |kept| of_pods(&kept.template));
     let (name, why) = observed.unusable_claims.iter().find(|(name, _)| mounted.contains(name.as_str()))?;
@@ -89,13 +91,13 @@ pub(super) fn trouble(cluster: &Cluster, kept: Option<&Recipe>, observed: &Obser
     Some(told(cluster, name, why, follows, &out))
 }
 
-/// Why nobody is to be told to stop a broker: the [`trouble`] of what was decided last, whatever the spec asks for by now.
+/// Why users must not be advised to stop a broker: the [`trouble`] of the last recipe, whatever the spec says now.
 pub(super) fn no_start(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     trouble(cluster, Recipe::read(cluster, observed).as_ref(), observed)
 }
 
-/// Why pods stay made of what was decided `before`: the spec names a claim that cannot be counted on, and that this, or what served
-/// before it, does without. No broker would be restarted to try the new template, so nothing would put the old one back.
+/// Why pods keep the recipe `before`: the spec names an unusable claim that this recipe, or the one that served before
+/// it, does not need. No broker would be restarted to try the new template, so nothing would roll it back.
 pub(super) fn awaited(cluster: &Cluster, before: &Recipe, observed: &Observed) -> Option<Trouble> {
     let (asked, decided) = (of_spec(cluster), of_pods(&before.template));
     let served = before.served.as_ref().map(|served| of_pods(&served.template));
@@ -106,7 +108,7 @@ pub(super) fn awaited(cluster: &Cluster, before: &Recipe, observed: &Observed) -
     Some(told(cluster, name, why, follows, "take it out of spec.backup or spec.restoreFrom"))
 }
 
-/// How a claim is, what `follows` from that, and what to do; `out` is the way to do without it.
+/// Reports a claim's state, the consequence (`follows`) and the remedy. `out` says how to do without the claim.
 fn told(cluster: &Cluster, name: &str, why: &Unusable, follows: &str, out: &str) -> Trouble {
     let (state, advice) = match why {
         Unusable::Missing => ("is not there".to_owned(), format!("make it, or {out}")),

@@ -1,6 +1,6 @@
-//! What tells one archive from another: whose it is, and where. Not how it is reached, nor how fast. Pure.
+//! A mark identifies an archive by its cluster and location, regardless of access settings and bandwidth. Pure.
 //!
-//! Marks stay in the status of `Backup`s: where they are made in another way, those that are there count no more.
+//! Marks are stored in the status of `Backup`s, so changing how they are computed invalidates the existing ones.
 
 use ferrymq_admin_api::{ArchiveDestination, Configuration};
 use ferrymq_api::{Cluster, MessageQueue};
@@ -14,12 +14,13 @@ use crate::{
     objects::fingerprint,
 };
 
-/// Of the archive that the spec asks for; none until it is known which cluster this is.
+/// Returns the mark of the archive in the spec, or `None` until the cluster ID is known.
 pub(crate) fn of_spec(resource: &MessageQueue, cluster: &Cluster) -> Option<String> {
     mark(resource, &build::archive(cluster)?.destination, cluster.backup.as_ref()?.source.claim())
 }
 
-/// Of the archive that a broker has, where its pod says so: until it is restarted, that is the one of an earlier spec.
+/// Returns the mark of the archive that a broker uses, if its pod records that. Until the broker restarts, this is an
+/// earlier spec's archive.
 pub(crate) fn of_pod(resource: &MessageQueue, pod: &Pod) -> Option<String> {
     let configuration: Configuration = serde_json::from_str(pod.annotations().get(CONFIG_ANNOTATION)?).ok()?;
     let volume = pod.spec.as_ref()?.volumes.iter().flatten().find(|volume| volume.name == ARCHIVE.volume);
@@ -27,8 +28,8 @@ pub(crate) fn of_pod(resource: &MessageQueue, pod: &Pod) -> Option<String> {
     mark(resource, &configuration.archive?.destination, claim.map(|claim| claim.claim_name.as_str()))
 }
 
-/// Whether a pod says that its broker has no archive, or another one than the spec asks for. Those of an earlier operator say
-/// nothing.
+/// Whether a pod records that its broker has no archive, or a different one than the spec. Pods created by an older
+/// operator record nothing.
 pub(crate) fn differs(resource: &MessageQueue, cluster: &Cluster, pod: &Pod) -> bool {
     pod.annotations().contains_key(CONFIG_ANNOTATION) && of_pod(resource, pod) != of_spec(resource, cluster)
 }

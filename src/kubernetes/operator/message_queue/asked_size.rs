@@ -1,8 +1,9 @@
-//! The size that the operator has asked of a claim, which is noted on it. A claim can ask for more, as a resizer, a webhook or a
-//! person has raised it: that is no order to replace its volume. Only a spec that falls below the note is.
+//! Records on each claim, in an annotation, the size that the operator requested. A resizer, a webhook or a person may
+//! raise the claim's request; that is no reason to replace its volume. Only a spec that falls below the recorded size
+//! is.
 //!
-//! The note comes with the StatefulSet's template, and with every growth. It is written by itself where an earlier version or a
-//! person made the claim, and where the spec catches up with what somebody else has asked for.
+//! The StatefulSet's template sets the annotation, and so does every expansion. It is written separately if an earlier
+//! version or a person created the claim, or if the spec catches up with somebody else's request.
 
 use ferrymq_api::Cluster;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -34,7 +35,7 @@ pub(super) fn lowered(wanted: &Size, observed: &Observed) -> Vec<u32> {
     large
 }
 
-/// The volumes that are too large and stay, as a sentence that says what to do.
+/// Returns a message, with advice, about volumes that are too large but are kept.
 pub(super) fn enlarged(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let wanted = volumes::wanted(cluster, observed);
     let lowered = lowered(&wanted, observed);
@@ -50,12 +51,13 @@ pub(super) fn enlarged(cluster: &Cluster, observed: &Observed) -> Option<String>
     })
 }
 
-/// What the note on a claim says, or on the template of claims.
+/// Returns the size annotated on a claim or claim template.
 pub(super) fn noted(claim: &PersistentVolumeClaim) -> Option<u64> {
     quantity::bytes(claim.annotations().get(ASKED_SIZE_ANNOTATION)?)
 }
 
-/// What the operator has asked of a claim. Without a note the template tells: it errs towards a volume that stays.
+/// Returns the size that the operator requested for a claim. Without an annotation the template decides, which errs
+/// towards keeping the volume.
 fn asked(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<u64> {
     noted(claim).or_else(|| {
         let template = volumes::template(observed)?;
@@ -66,14 +68,15 @@ fn asked(claim: &PersistentVolumeClaim, observed: &Observed) -> Option<u64> {
     })
 }
 
-/// What is to be noted on a claim, unless it is. One that is too small gets its note when it is told to grow.
+/// Returns the size to annotate on a claim, unless it is already there. A claim that is too small is annotated when it
+/// is expanded.
 fn due(claim: &PersistentVolumeClaim, wanted: &Size, observed: &Observed) -> Option<u64> {
     let requested = volumes::requested(claim).filter(|requested| *requested >= wanted.bytes)?;
     let due = asked(claim, observed).unwrap_or_default().clamp(wanted.bytes, requested);
     (noted(claim) != Some(due)).then_some(due)
 }
 
-/// Writes the notes that are due. Returns what there is to say of a refusal.
+/// Writes the annotations that are due. Returns the problem to report if one is refused.
 pub(super) async fn note(cluster: &Cluster, observed: &Observed, context: &Context) -> Option<Trouble> {
     let claims = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &cluster.namespace);
     let wanted = volumes::wanted(cluster, observed);
@@ -81,7 +84,7 @@ pub(super) async fn note(cluster: &Cluster, observed: &Observed, context: &Conte
     for claim in observed.claims.values() {
         let Some(bytes) = due(claim, &wanted, observed) else { continue };
         let name = claim.name_any();
-        // Only in the state in which it was read: it may have a note by now, or be another claim of that name.
+        // Patch only the version that was read: the claim may have been annotated or recreated since.
         let patch = json!({"metadata": {"resourceVersion": claim.resource_version(),
             "annotations": {ASKED_SIZE_ANNOTATION: bytes.to_string()}}});
         let noting = async {

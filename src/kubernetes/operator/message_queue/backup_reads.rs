@@ -1,4 +1,4 @@
-//! Which backups a cluster has: part of the reads of a reconcile.
+//! Reads a cluster's backups for a reconcile.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,17 +14,17 @@ use crate::{
     watched::Watched,
 };
 
-/// How long the watch may take to tell of all backups.
+/// How long to wait for the watch to list all backups.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The backups of a cluster, as the watch has them.
+/// Returns a cluster's backups from the watch cache.
 pub(super) async fn backups(resource: &MessageQueue, context: &Context) -> Option<Vec<Arc<Backup>>> {
     resource.spec.backup.as_ref()?;
     timeout(PATIENCE, context.backups.whole()).await.ok()?;
     Some(context.backups.select(|backup| is_of(backup, resource)))
 }
 
-/// The same, as the API server has them now.
+/// Returns a cluster's backups directly from the API server.
 pub(super) async fn current_backups(
     resource: &MessageQueue,
     context: &Context,
@@ -42,8 +42,8 @@ fn is_of(backup: &Backup, resource: &MessageQueue) -> bool {
         && !is_of_earlier_cluster(backup, resource)
 }
 
-/// Whether a backup is older than the resource and had ended before its cluster was begun. One that was found on its volumes is
-/// the cluster of before, and has its backups; until that is known none of them counts.
+/// Whether a backup is older than the resource and ended before the cluster began to form. A cluster found on its
+/// volumes is the earlier cluster and keeps its backups; until that is known, none of them counts.
 fn is_of_earlier_cluster(backup: &Backup, resource: &MessageQueue) -> bool {
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     let end = condition_of(backup, ConditionType::Complete).filter(|_| ended(backup).is_some());

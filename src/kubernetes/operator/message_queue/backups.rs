@@ -1,5 +1,5 @@
-//! The backups of a cluster: which one the schedule asks for now, which ones are not to be kept, and how it is with all of
-//! it and with the archive.
+//! A cluster's backups: creates the scheduled one that is due, applies retention, and reports the health of backups and
+//! archive.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,15 +29,16 @@ use crate::{
     times::since,
 };
 
-/// How late a backup may be that the schedule asked for.
+/// How late a scheduled backup may be.
 pub(super) const LATE: Duration = Duration::from_secs(3600);
 /// How long the schedule waits for each of its backups that has not ended.
 const WAITS_FOR_EACH: Duration = Duration::from_secs(24 * 3600);
-/// How long what was confirmed may wait to be archived.
+/// How long confirmed data may wait to be archived.
 const BEHIND: Duration = Duration::from_secs(60);
-/// How many of the schedule's backups that were given up stay, however old: they say what went wrong.
+/// How many failed scheduled backups are kept regardless of age, to show what went wrong.
 const FAILED_KEPT: usize = 3;
-/// How many of the others go at a time: a broker of an earlier build prunes the archive for each.
+/// How many of the other failed backups are deleted at a time. A broker of an earlier build prunes the archive for
+/// each.
 const FAILED_AT_A_TIME: usize = 16;
 
 /// Makes the backup that is due, and deletes those that are not to be kept.
@@ -60,19 +61,19 @@ pub(crate) async fn carry_out(
                 let note = format!("backup {name} is made, as the schedule says");
                 context.tell(resource, EventType::Normal, "BackupDue", "BackUp", note).await;
             }
-            // It is there, and the watch has yet to say so.
+            // It exists, but the watch has not reported it yet.
             Err(error) if is_conflict(&error) => {}
             Err(source) => made = Err(ReconcileError::Write { what: format!("Backup {name}"), source }),
         }
     }
-    // What is refused holds up nothing behind it: the retention may make the room that a quota lacks.
+    // A refusal does not block the later steps: retention may free the quota that is lacking.
     let outcome = made.and(drills::carry_out(resource, cluster, plan, backups, now, context).await);
     if surplus(plan, backups, now).is_empty() {
         return outcome;
     }
     if observed.is_kept {
-        // The spec is the watch's, and may keep more by now, or be paused. It is read here: to leave that to the next reconcile
-        // would count as success, and a deletion that was refused would be forgotten at every other attempt.
+        // The spec comes from the watch cache, and may by now retain more or be paused. Read it here: deferring to the
+        // next reconcile would count as success, so every other attempt would forget a refused deletion.
         let current = dereference::current(context, &cluster.namespace, &cluster.name).await?;
         let living = current.filter(|it| it.uid() == resource.uid() && it.metadata.deletion_timestamp.is_none());
         if living.is_none_or(|it| it.spec != resource.spec) {
@@ -80,7 +81,7 @@ pub(crate) async fn carry_out(
             return outcome;
         }
     }
-    // The watch may be behind: the one that they would go for may be gone, or have been found not to be restorable.
+    // The watch may lag: the backup that supersedes these may have been deleted, or have failed verification.
     let mut backups = current_backups(resource, context).await?;
     let going = surplus(plan, &backups, now);
     backups.retain(|backup| going.contains(&backup.name_any()));
@@ -101,22 +102,22 @@ pub(crate) async fn carry_out(
     outcome
 }
 
-/// The time of the backup that is due now: the last one that the schedule asked for since the last that was made.
+/// Returns the time of the backup that is due now: the latest scheduled time since the last backup was created.
 fn due(plan: &BackupPlan, backups: &[Arc<Backup>], began: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let schedule = plan.schedule.as_ref()?;
-    // One of a time that is yet to come was made while a clock was ahead, and ends no schedule.
+    // A backup with a future time was created while a clock was ahead, and must not halt the schedule.
     let made = backups.iter().filter_map(|backup| Some((scheduled_at(backup)?, &**backup)));
     let mut made: Vec<(Timestamp, &Backup)> = made.filter(|(at, _)| *at <= now).collect();
     made.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
     let last = made.first().map_or(began, |(at, _)| *at);
-    // Another one would share the bandwidth with these. The wait has an end, as one may hang, and grows with their number, as
-    // each may take days.
+    // A new backup would share bandwidth with the running ones. The wait is bounded because one may hang, and grows
+    // with their number because each may take days.
     let under_way = made.iter().take_while(|(_, it)| is_under_way(it)).count();
     if since(last, now) < WAITS_FOR_EACH.saturating_mul(u32::try_from(under_way).unwrap_or(u32::MAX)) {
         return None;
     }
     let mut due = schedule.next_after(last).filter(|due| *due <= now)?;
-    // Those that were missed are not made up for, but for the last.
+    // Of the missed backups, only the latest is created.
     const MOST_MISSED: usize = 100_000;
     for _ in 0..MOST_MISSED {
         match schedule.next_after(due).filter(|next| *next <= now) {
@@ -147,22 +148,22 @@ fn completed_at(resource: &Backup) -> Option<Timestamp> {
     resource.status.as_ref().filter(|_| is_complete)?.completion_time.as_ref().map(|time| time.0)
 }
 
-/// All that are in the archive, with the time by a broker's clock; the one that was asked for last is the first.
+/// Returns the completed backups with their completion time by a broker's clock, most recently requested first.
 pub(super) fn completed(backups: &[Arc<Backup>]) -> Vec<(Timestamp, &Backup)> {
     let mut all: Vec<_> = backups.iter().filter_map(|backup| Some((completed_at(backup)?, &**backup))).collect();
     all.sort_by_key(|(_, backup)| std::cmp::Reverse(asked_at(backup)));
     all
 }
 
-/// When the backup was due that should have followed this one long ago.
+/// Returns when the backup after `last` was due, if it is overdue.
 fn overdue(plan: &BackupPlan, last: &Backup, now: Timestamp) -> Option<Timestamp> {
     plan.schedule.as_ref()?.next_after(asked_at(last)).filter(|due| since(*due, now) > LATE)
 }
 
-/// Those that the schedule made and that are not to be kept. Never the last one that is in the archive, nor the last good
-/// one, none that a verification keeps, and none that somebody made by hand. While a backup is overdue, or there is no
-/// schedule, none grows older than it was at the last one: as long as none is made, or this machine's clock is ahead, none is
-/// lost for its age. Those that were given up go with a later one.
+/// Returns the scheduled backups that retention deletes. It always keeps the latest completed one, the latest good one,
+/// those needed by a verification, and manual ones. While a backup is overdue, or there is no schedule, ages are
+/// measured at the latest backup, so none expires while no backups are made or this machine's clock is ahead. Failed
+/// backups are deleted along with a later one.
 fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<String> {
     let mut completed = completed(backups);
     completed.retain(|(_, backup)| backup.metadata.deletion_timestamp.is_none());
@@ -170,19 +171,19 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
     let aged_until =
         last.filter(|last| plan.schedule.is_none() || overdue(plan, last, now).is_some()).map_or(now, asked_at);
     let is_old = |backup: &Backup| plan.keep_for.is_some_and(|most| since(asked_at(backup), aged_until) > most);
-    // Those that could not be restored are counted apart: they take no good one's place, and do not pile up either.
+    // Backups that failed verification are counted separately, so they neither displace good ones nor pile up.
     let (mut good, mut refused, mut has_later_good) = (0, 0, false);
     let (mut surplus, mut expired_until) = (Vec::new(), None);
     for (place, (_, it)) in completed.iter().enumerate() {
         let is_refused = backup::verified(it).is_some_and(|(_, restored)| !restored);
-        // Who asks anew makes the status forget how it went before.
+        // A new verification request clears the previous result from the status.
         let is_good = !is_refused && !backup::is_being_verified(it);
         if scheduled_at(it).is_some() {
             let too_many = plan.keep_last.is_some_and(|most| good >= most || (is_refused && refused >= most));
             let may_go = if is_refused { place > 0 } else { has_later_good };
             if may_go && (too_many || is_old(it)) && !drills::keeps(it, backups, now) {
                 surplus.push(it.name_any());
-                // One that could not be restored may go before older ones do.
+                // A backup that failed verification may be deleted before older ones.
                 expired_until = expired_until.or((!is_refused).then(|| asked_at(it)));
             } else if is_good {
                 good += 1;
@@ -196,8 +197,9 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
     surplus
 }
 
-/// Those of the schedule that were given up, and go with one that was asked for at this time. No sooner: the deletion has the
-/// archive pruned, and another broker may have finished such a backup after all. By now it would go if it were complete.
+/// Returns the failed scheduled backups to delete along with the backup requested at `until`. Not sooner, because
+/// deletion prunes the archive, and another broker may have completed such a backup after all. By now it would expire
+/// even if it were complete.
 fn failed_before(until: Timestamp, backups: &[Arc<Backup>]) -> Vec<String> {
     let mut failed: Vec<_> = backups.iter().filter(|it| backup::ended(it) == Some(false)).collect();
     failed.retain(|it| scheduled_at(it).is_some() && it.metadata.deletion_timestamp.is_none());
@@ -206,8 +208,8 @@ fn failed_before(until: Timestamp, backups: &[Arc<Backup>]) -> Vec<String> {
     failed.into_iter().filter(|it| asked_at(it) < until).take(FAILED_AT_A_TIME).map(|it| it.name_any()).collect()
 }
 
-/// Those that say something of the archive that the spec asks for: not those that are known to be in another one, nor those
-/// that were given up before one of these was asked for. The schedule and the retention go by all.
+/// Returns the backups relevant to the archive in the spec. Excludes those known to be in another archive, and those
+/// that failed before one of these was requested. Schedule and retention use all backups.
 fn of_this_archive(cluster: &Cluster, observed: &Observed, backups: &[Arc<Backup>]) -> Vec<Arc<Backup>> {
     let here = observed.resource.as_ref().and_then(|resource| archive_mark::of_spec(resource, cluster));
     let is_elsewhere = |it: &Backup| {
@@ -220,7 +222,8 @@ fn of_this_archive(cluster: &Cluster, observed: &Observed, backups: &[Arc<Backup
     backups.iter().filter(|it| !is_elsewhere(it) && !is_made_up_for(it)).cloned().collect()
 }
 
-/// What the status says of the backups. Where there is none, what it said before stays, unless that may be of another archive.
+/// Returns the backup summary for the status. If there is no backup, keeps `before` unless that may describe another
+/// archive.
 pub(crate) fn summary(cluster: &Cluster, observed: &Observed, before: Option<BackupSummary>) -> Option<BackupSummary> {
     let Some(all) = &observed.backups else { return before };
     let backups = of_this_archive(cluster, observed, all);
@@ -288,7 +291,7 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
     let views: Vec<_> = observed
         .brokers
         .keys()
-        // One that is beyond `replicas` leads shards until it is emptied.
+        // A broker beyond `replicas` leads shards until it is emptied.
         .filter(|ordinal| **ordinal < cluster.replicas || observed.serves(**ordinal))
         .filter_map(|ordinal| Some((names::pod(&cluster.name, *ordinal), observed.node(*ordinal)?.archive.as_ref()?)))
         .collect();
@@ -299,7 +302,8 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
     let last = observed.backups.as_ref().and_then(|backups| completed(backups).first().map(|(_, last)| *last));
     let secured = last.and_then(|backup| backup.status.as_ref()?.start_time.clone());
     let secured = secured.and_then(|time| u64::try_from(time.0.as_second()).ok()).unwrap_or(0);
-    // A status has whole seconds. One that began right before a gap ended is behind that as well: it waits for the shard's log.
+    // The status has whole seconds. A backup that began just before a gap ended is also past the gap, because it waits
+    // for the shard's log.
     let is_open = |at: u64| observed.backups.is_some() && at / 1000 > secured;
     let gap = views.iter().find(|(_, view)| view.last_gap_at.is_some_and(is_open));
     if let Some((name, _)) = gap {
@@ -325,7 +329,7 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
             format!("shard {shard} has no leader that answers, and only that one knows how far it is archived");
         return says(None, Reason::Unknown, message);
     }
-    // Not False: that would last, and its alert is the only one that tells of an outage.
+    // Not False: that would persist and mask the only alert that signals an outage.
     let but = match views.iter().any(|(_, view)| view.writes_over) {
         true => {
             ", but the store ignores conditional writes (If-None-Match): a write that comes late can leave a hole that no \
@@ -336,13 +340,14 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
     says(Some(true), Reason::Archived, format!("what the brokers confirm is archived within seconds{but}"))
 }
 
-/// A shard of which no broker that answers says anything: each speaks only of those that it leads.
+/// Returns a shard that no responding broker reports on. Each broker reports only the shards that it leads.
 fn unheard_shard(observed: &Observed) -> Option<u32> {
     let answers = |leader: u64| observed.brokers.values().flatten().any(|node| node.node_id == Some(leader));
     observed.view.as_ref()?.shards.iter().find(|shard| !shard.leader.is_some_and(answers)).map(|shard| shard.id)
 }
 
-/// Says which broker does not archive where the spec asks for it, if there is one: each archives only the shards that it leads.
+/// Returns a message naming a broker that does not archive to the spec's destination, if any. Each broker archives only
+/// the shards that it leads.
 fn awaits_restart(cluster: &Cluster, observed: &Observed) -> Option<String> {
     observed.pods.iter().find_map(|(ordinal, pod)| {
         let node = observed.node(*ordinal);

@@ -1,6 +1,7 @@
-//! Pods that would not be made again. Also with `Parallel`, the StatefulSet's controller goes through the ordinals in batches,
-//! 0, then 1 and 2, then 3 to 6, and so on, and ends with the first batch in which something fails (`slowStartBatch` in
-//! Kubernetes' `stateful_set_control.go`). A broker behind that one stays away once its pod goes, whatever its volume has. Pure.
+//! Detects pods that would not be recreated. Even with `Parallel`, the StatefulSet controller processes ordinals in
+//! batches (0, then 1 and 2, then 3 to 6, and so on) and stops after the first batch with a failure (`slowStartBatch`
+//! in Kubernetes' `stateful_set_control.go`). A broker in a later batch stays down once its pod is deleted, whatever
+//! its volume holds. Pure.
 
 use ferrymq_api::Cluster;
 use k8s_openapi::{
@@ -20,17 +21,18 @@ use crate::{
     names,
 };
 
-/// By this finalizer Kubernetes keeps a claim for as long as a pod has it.
+/// The finalizer with which Kubernetes keeps a claim while a pod uses it.
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
 
-/// Why a broker would get no new pod, if the one that it has went now.
+/// Why a broker would get no new pod if its current one were deleted now.
 pub(super) fn keeps_away(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     holds_up(cluster, observed, ordinal).or_else(|| held_claim(cluster, observed, ordinal))
 }
 
-/// Why a broker is not replaced for that. One that runs nowhere is, where a quota refuses a pod: it may have what that one needs.
+/// Why a broker is not replaced, given that it would get no new pod. If a quota refuses a pod, a broker that is not
+/// running is still replaced: it may hold the quota that the other pod needs.
 pub(super) fn holds_restart(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<String> {
-    // A quota of claims gets nothing back from a pod.
+    // Deleting a pod frees no claim quota.
     let is_of_pods = |why: &str| why.contains("pods \"") && why.contains("exceeded quota");
     let is_long = |since: Timestamp| now.duration_since(since) > COMES_BACK_WITHIN;
     let runs_nowhere = |pod: &Pod| cannot_start(pod) || unplaced_since(pod).is_some_and(is_long);
@@ -39,13 +41,14 @@ pub(super) fn holds_restart(cluster: &Cluster, observed: &Observed, ordinal: u32
     if makes_room { held_claim(cluster, observed, ordinal) } else { keeps_away(cluster, observed, ordinal) }
 }
 
-/// Which brokers wait for another one's pod, where any do.
+/// Describes which brokers, if any, wait for another broker's pod.
 pub(super) fn waiting(cluster: &Cluster, observed: &Observed) -> Option<String> {
     holds_up(cluster, observed, observed.replicas().checked_sub(1)?)
 }
 
-/// What the controller fails at before it comes to this broker. Any pod that is missing counts: nothing tells at once that it
-/// cannot be made, and nothing at all where another pod has its name. One that can be made is there in a moment.
+/// Describes what the controller fails on before it reaches broker `ordinal`. Any missing pod counts: a failure to
+/// create it is not reported at once, and not at all if another pod has its name. A pod that can be created appears
+/// quickly.
 fn holds_up(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     let fails = |other: &u32| {
         observed.pods.get(other).is_none_or(|pod| is_placed_and_pending(pod) && going(observed, *other).is_some())
@@ -66,7 +69,8 @@ fn holds_up(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<Stri
     Some(format!("Kubernetes makes no pod from {} on {until}", names::pod(&cluster.name, next_batch)))
 }
 
-/// What keeps the deleted claim of a broker besides its pod, as a snapshot that is being taken: the next pod waits for that.
+/// Describes what, besides its pod, holds a broker's deleted claim, such as a snapshot in progress. The next pod waits
+/// for it.
 fn held_claim(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     let finalizer = going(observed, ordinal)?.finalizers().iter().find(|it| it.as_str() != PROTECTION);
     let Some(finalizer) = finalizer else { return used_claim(cluster, observed, ordinal) };
@@ -78,7 +82,7 @@ fn held_claim(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<St
     ))
 }
 
-/// Which other pod keeps the claim of a broker once that is deleted.
+/// Describes which other pod holds a broker's claim once the claim is deleted.
 pub(super) fn used_claim(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     let (pod, claim) = (names::pod(&cluster.name, ordinal), names::claim(&cluster.name, ordinal));
     let who = match observed.claim_users.get(&ordinal)? {
@@ -92,7 +96,7 @@ fn going(observed: &Observed, ordinal: u32) -> Option<&PersistentVolumeClaim> {
     observed.claims.get(&ordinal).filter(|claim| claim.metadata.deletion_timestamp.is_some())
 }
 
-/// The controller sees to the claim of a pod that is pending as to that of a new one. One that has no machine keeps no claim.
+/// The controller handles a pending pod's claim like a new pod's. An unscheduled pod holds no claim.
 fn is_placed_and_pending(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some())
         && pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))

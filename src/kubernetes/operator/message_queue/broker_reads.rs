@@ -1,4 +1,4 @@
-//! What brokers say of themselves and of their cluster: part of the reads of a reconcile.
+//! Reads node and cluster status from the brokers for a reconcile.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,13 +15,13 @@ use crate::{
     message_queue::{connections::Connections, dereference::Credentials},
 };
 
-/// How long a broker may take to say what it is.
+/// The timeout for a broker's node status.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long it may take to say what the cluster looks like: it asks all others, and waits two seconds itself for one that hangs.
+/// The timeout for the cluster status. The broker asks all others, and itself waits two seconds for one that hangs.
 const PATIENCE_FOR_ALL: Duration = Duration::from_secs(5);
 
-/// What Kubernetes says of the broker's container; a pod may have others beside it.
+/// Returns the status of the broker's container; a pod may have other containers.
 pub(crate) fn broker_container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|container| container.name == "broker")
 }
@@ -32,7 +32,7 @@ pub(crate) fn address(pod: &Pod) -> Option<String> {
     if running { admin_url(pod) } else { None }
 }
 
-/// What brokers say of themselves, and who of them does not know the token.
+/// Returns each broker's node status, and the brokers that reject the token.
 pub(crate) async fn brokers(
     pods: &BTreeMap<u32, Pod>,
     credentials: &Credentials,
@@ -47,7 +47,8 @@ pub(crate) async fn brokers(
             };
             let is_stranger = answer.as_ref().err().and_then(CallError::refusal);
             let is_stranger = is_stranger.is_some_and(|refusal| refusal.reason == Refusal::Unauthorized);
-            // The status of a pod keeps an address that another one may have by now, and all brokers show the same certificate.
+            // A pod's status can keep an address that another pod has by now, and all brokers present the same
+            // certificate.
             let answer = match answer {
                 Ok(node) if node.ordinal != *ordinal => Err(format!("broker {} answers at its address", node.ordinal)),
                 answer => answer.map_err(|error| chain(&error)),
@@ -60,8 +61,8 @@ pub(crate) async fn brokers(
     (answers.into_iter().map(|(ordinal, answer, _)| (ordinal, answer)).collect(), strangers)
 }
 
-/// Who can say what the cluster looks like, in the order in which they are asked: who starts may hear nobody yet, and would say
-/// that no shard has a leader.
+/// Returns the brokers to ask for the cluster status, in order. A starting broker may have no contact with peers yet,
+/// and would report every shard as leaderless.
 fn tellers(brokers: &BTreeMap<u32, Result<NodeStatus, String>>) -> Vec<u32> {
     const PHASES: [Phase; 3] = [Phase::Serving, Phase::Stopping, Phase::Starting];
     let place = |node: &NodeStatus| PHASES.iter().position(|phase| *phase == node.phase);
@@ -70,7 +71,7 @@ fn tellers(brokers: &BTreeMap<u32, Result<NodeStatus, String>>) -> Vec<u32> {
     all.into_iter().map(|(_, ordinal)| ordinal).collect()
 }
 
-/// What the cluster looks like from the first broker that tells, and which one that is; or why none does.
+/// Returns the cluster status from the first broker that answers and that broker's ordinal, or else the error.
 pub(crate) async fn view(
     pods: &BTreeMap<u32, Pod>,
     brokers: &BTreeMap<u32, Result<NodeStatus, String>>,

@@ -1,8 +1,8 @@
-//! Whether admission lets a cluster's PodDisruptionBudget say that no broker can be spared. That is written only while one is
-//! away, which is too late to learn of a policy against it. So it is tried by a dry run each time that all brokers have come to
-//! serve, and never at rest.
+//! Checks that admission accepts a PodDisruptionBudget that allows no eviction. Such a budget is written only while a
+//! broker is down, which is too late to discover a policy against it. So a dry run tests it whenever all brokers have
+//! just become available, and never in steady state.
 //!
-//! It is not said in other words instead: such policies are against what is meant, and refuse a `minAvailable` of all pods too.
+//! Expressing the budget differently would not help: such policies also refuse a `minAvailable` of all pods.
 
 use ferrymq_api::{MessageQueue, Reason};
 use k8s_openapi::{api::policy::v1::PodDisruptionBudget, apimachinery::pkg::util::intstr::IntOrString};
@@ -15,8 +15,8 @@ use serde_json::json;
 
 use crate::{context::Context, error::ReconcileError, message_queue::setback, names};
 
-/// Warns who watches the resource where a policy refuses or changes a budget of none. By an event, and not by `Stalled`: all that
-/// the spec asks for is there.
+/// Warns if a policy refuses or changes a budget of zero. Uses an event rather than `Stalled`, because the spec is
+/// fully met.
 pub(super) async fn warn(resource: &MessageQueue, context: &Context) {
     let name = names::pod_disruption_budget(&resource.name_any());
     let what = format!("PodDisruptionBudget {name} with maxUnavailable: 0");

@@ -1,5 +1,5 @@
-//! Other pods that have the claim of a broker. Kubernetes keeps a deleted claim for every pod that has it and a machine, also for one
-//! that has completed, and the broker gets no new pod so long. Part of the reads of a reconcile.
+//! Finds other pods that use a broker's claim. Kubernetes keeps a deleted claim while any scheduled pod uses it, even a
+//! completed one, and until then the broker gets no new pod. Part of the reads of a reconcile.
 
 use std::collections::BTreeMap;
 
@@ -23,16 +23,17 @@ const PAGE: u32 = 100;
 /// Pages that are read at most.
 const MOST_PAGES: usize = 50;
 
-/// Who else has a claim.
+/// Another user of a claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ClaimUser {
     /// The pod of this name.
     Pod(String),
-    /// The API server does not say, for this reason.
+    /// Listing the pods failed with this error.
     Unread(String),
 }
 
-/// Pods, with no more of each than is needed here: a whole one takes many times the memory of its text, and these are anybody's.
+/// A page of pods with only the fields needed here. A fully parsed pod takes many times the memory of its text, and
+/// these can be anybody's pods.
 #[derive(Deserialize)]
 struct Page {
     metadata: ListMeta,
@@ -63,8 +64,8 @@ struct Volume {
     persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
 }
 
-/// By ordinal. No selector finds such pods, so all of the namespace are read: only while a broker runs on a claim that is deleted,
-/// or is about to be.
+/// Returns the other users of claims, by ordinal. No selector finds such pods, so this lists the whole namespace, but
+/// only while a broker runs on a claim that is deleted or about to be.
 pub(super) async fn read(
     context: &Context,
     namespace: &str,
@@ -86,7 +87,7 @@ pub(super) async fn read(
     for _ in 0..MOST_PAGES {
         let page = match list(context, namespace, &parameters).await {
             Ok(page) => page,
-            // Only what stops a broker waits for it, and not all else that a reconcile does.
+            // This blocks only actions that stop a broker, not the rest of the reconcile.
             Err(error) => {
                 let unread = ClaimUser::Unread(shortened(&chain(&error)));
                 return asked.iter().map(|ordinal| (*ordinal, unread.clone())).collect();

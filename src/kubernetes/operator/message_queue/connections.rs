@@ -1,5 +1,5 @@
-//! Connections to brokers, kept from one look at their cluster to the next: handshakes would be most of what a cluster at rest
-//! costs, the operator and its brokers. They serve for questions only. What changes something has a connection of its own.
+//! Caches connections to brokers between reconciles. Otherwise handshakes would dominate the cost of an idle cluster,
+//! for both operator and brokers. They are used for queries only; a mutating request opens its own connection.
 
 use std::{
     collections::HashMap,
@@ -13,10 +13,12 @@ use tokio::time::Instant;
 
 use crate::links::admin_client;
 
-/// How long a connection is used. A broker closes it after a quarter of an hour, and a question that crossed that would fail.
+/// How long a connection is reused. A broker closes it after a quarter of an hour, and a request in flight at that
+/// moment would fail.
 const KEPT_FOR: Duration = Duration::from_secs(300);
 
-/// So many are kept at most: each takes a descriptor. Other brokers are connected to anew each time.
+/// The maximum number of cached connections; each takes a file descriptor. Further brokers get a new connection every
+/// time.
 const MOST: usize = 256;
 
 /// Clients by the address of their broker.
@@ -31,7 +33,8 @@ struct Kept {
 }
 
 impl Connections {
-    /// A client of the broker at this URL. An address goes from pod to pod: no client serves another token or authority.
+    /// Returns a client for the broker at `url`. Addresses move between pods, so a client is reused only for the same
+    /// token and CA.
     pub(crate) fn to(&self, url: &str, token: &str, trust: &Trust) -> Result<AdminClient, ClientError> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, kept| kept.since.elapsed() < KEPT_FOR);

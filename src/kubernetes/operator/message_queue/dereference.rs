@@ -1,4 +1,4 @@
-//! The only reads of a reconcile: what Kubernetes has of the cluster, and what its brokers say.
+//! All reads of a reconcile: the cluster's state in Kubernetes, and what its brokers report.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,20 +44,21 @@ use crate::{
     own_brokers,
 };
 
-/// Listeners that are gone from the spec and still led to, at most: twice what a spec has.
+/// The maximum number of listeners that are still routed to after their removal from the spec: twice what a spec has.
 const MOST_LEFT: usize = 32;
 
 /// Objects that are read at a time: each read may take a connection of its own.
 const AT_A_TIME: usize = 32;
 
-/// What there is of a cluster.
+/// The observed state of a cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Observed {
     /// The resource itself, as the API server has it now.
     pub(crate) resource: Option<MessageQueue>,
-    /// What Kubernetes has is from a snapshot, and was not read for this reconcile.
+    /// The Kubernetes state comes from a snapshot, and was not read for this reconcile.
     pub(crate) is_kept: bool,
-    /// Objects of the names that the cluster's have; the StatefulSet without what admission did to its template (`admitted.rs`).
+    /// The objects that have the cluster's object names. The StatefulSet omits admission's changes to its template
+    /// (`admitted.rs`).
     pub(crate) objects: BTreeMap<(Kind, String), DynamicObject>,
     pub(crate) stateful_set: Option<StatefulSet>,
     /// The Secret that the spec names for the listeners, or that cert-manager makes for them.
@@ -68,13 +69,13 @@ pub(crate) struct Observed {
     pub(crate) pods: BTreeMap<u32, Pod>,
     /// Their volumes' claims, by ordinal.
     pub(crate) claims: BTreeMap<u32, PersistentVolumeClaim>,
-    /// The last that Kubernetes said of a claim that is not bound.
+    /// The latest event of each unbound claim.
     pub(crate) claim_events: BTreeMap<u32, Said>,
-    /// Who else has a claim that goes when its broker stops, by ordinal.
+    /// Other users of a claim that disappears when its broker stops, by ordinal.
     pub(crate) claim_users: BTreeMap<u32, ClaimUser>,
     /// Claims of archives that a new pod cannot count on, by name.
     pub(crate) unusable_claims: BTreeMap<String, Unusable>,
-    /// The last refusal of a pod, where pods are missing.
+    /// The latest refusal to create a pod, if pods are missing.
     pub(crate) pod_refusal: Option<String>,
     /// Brokers whose pods have been missing for longer than a restart takes.
     pub(crate) long_missing: BTreeSet<u32>,
@@ -82,51 +83,51 @@ pub(crate) struct Observed {
     pub(crate) surplus: Vec<Surplus>,
     /// Zones of the machines that brokers run on, by ordinal.
     pub(crate) zones: BTreeMap<u32, String>,
-    /// Addresses of these machines, where clients come by them.
+    /// Addresses of these machines, if clients connect through them.
     pub(crate) addresses: BTreeMap<u32, String>,
-    /// Machines of brokers' pods that are not as they should be, by ordinal.
+    /// Unhealthy machines of broker pods, by ordinal.
     pub(crate) machines: BTreeMap<u32, Machine>,
     /// Volumes that lay on machines that are gone, by ordinal.
     pub(crate) lost_volumes: BTreeMap<u32, OnLostMachine>,
-    /// Brokers that are not ready, and whose machines are cordoned or being emptied.
+    /// Unready brokers whose machines are cordoned or draining.
     pub(crate) drained: BTreeSet<u32>,
-    /// A broker's volume lies on a machine, and can go with it; or it is not known of one.
+    /// Some broker's volume is machine-local and can disappear with its machine, or this is unknown for some volume.
     pub(crate) volumes_on_machines: bool,
     /// Brokers that do not know the operator's token.
     pub(crate) strangers: Vec<u32>,
-    /// What the brokers say of themselves, by ordinal; why not, where they do not.
+    /// Each broker's node status, or the error from asking for it, by ordinal.
     pub(crate) brokers: BTreeMap<u32, Result<NodeStatus, String>>,
-    /// What the cluster looks like from a broker that serves; where none of those tells, from one that stops or starts.
+    /// The cluster status from a serving broker or, if none answers, from a stopping or starting one.
     pub(crate) view: Option<ClusterStatus>,
     /// The broker whose view that is.
     pub(crate) teller: Option<u32>,
-    /// Why there is no view, where a broker serves and was asked.
+    /// Why there is no view, if a serving broker was asked.
     pub(crate) view_error: Option<String>,
-    /// Its backups, where that is known.
+    /// The cluster's backups, if known.
     pub(crate) backups: Option<Vec<Arc<Backup>>>,
-    /// Secrets of its authorities that somebody deleted, by name, as they were.
+    /// The last known content of deleted CA Secrets, by name.
     pub(crate) lost_authorities: BTreeMap<String, Secret>,
-    /// What its pods are made of, where somebody deleted that, changed it, or took its owner off.
+    /// The remembered pod recipe, if somebody deleted or changed its record, or removed the record's owner.
     pub(crate) lost_recipe: Option<Recipe>,
 }
 
-/// What Kubernetes said of an object.
+/// A Kubernetes event about an object.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Said {
     pub(crate) message: String,
-    /// It is a complaint, and no report of progress.
+    /// It reports a problem rather than progress.
     pub(crate) complaint: bool,
 }
 
-/// The secrets of a cluster: those that there are, and new ones for those that there are not.
+/// A cluster's secrets: the existing values, and generated ones for those that are missing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
     pub(crate) username: String,
     pub(crate) password: String,
     pub(crate) token: String,
-    /// Whose certificates are those of the cluster's brokers.
+    /// Verifies the certificates of the cluster's brokers.
     pub(crate) trust: Option<Trust>,
-    /// Which state of the user's Secret this is; none where it is not there yet.
+    /// The version of the user's Secret; `None` if it does not exist yet.
     pub(crate) version: Option<String>,
 }
 
@@ -137,7 +138,7 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Observed {
-    /// A Secret of the cluster, where it is there and one.
+    /// Returns a Secret of the cluster, if it exists and parses.
     pub(crate) fn secret(&self, name: &str) -> Option<Secret> {
         typed(&self.objects, Kind::Secret, name).ok().flatten()
     }
@@ -147,7 +148,7 @@ impl Observed {
         self.secret(name).or_else(|| self.lost_authorities.get(name).cloned())
     }
 
-    /// What a broker says of itself, where it answers.
+    /// Returns a broker's node status, if it answered.
     pub(crate) fn node(&self, ordinal: u32) -> Option<&NodeStatus> {
         self.brokers.get(&ordinal).and_then(|answer| answer.as_ref().ok())
     }
@@ -158,8 +159,8 @@ impl Observed {
             && self.pods.get(&ordinal).is_some_and(is_ready)
     }
 
-    /// Whether the view is of a broker that does not serve. Its catalogue may be as old as its snapshot, also where it names a
-    /// leader, which it hears of from the others.
+    /// Whether the view comes from a broker that does not serve. Its catalogue may be as old as its snapshot, even if
+    /// it names a leader, which it learns from its peers.
     pub(crate) fn may_view_be_old(&self) -> bool {
         self.teller.and_then(|ordinal| self.node(ordinal)).is_some_and(|node| node.phase != Phase::Serving)
     }
@@ -169,14 +170,14 @@ impl Observed {
         self.view.as_ref().filter(|_| !self.may_view_be_old())
     }
 
-    /// How many pods the StatefulSet makes, as far as they can be brokers.
+    /// The StatefulSet's replica count, capped at the maximum number of brokers.
     pub(crate) fn replicas(&self) -> u32 {
         let replicas = self.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
         replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or_default().min(names::MOST_BROKERS)
     }
 
-    /// How many pods it takes for none to be stopped. Between two StatefulSets pods run on, and the next one stops those that it
-    /// does not count.
+    /// The replica count that stops no pod. Pods keep running while the StatefulSet is recreated, and the new one stops
+    /// those beyond its count.
     pub(crate) fn pods_to_keep(&self) -> u32 {
         match self.stateful_set {
             Some(_) => self.replicas(),
@@ -184,12 +185,12 @@ impl Observed {
         }
     }
 
-    /// A broker's address, where it has one.
+    /// A broker's address, if it has one.
     pub(crate) fn address(&self, ordinal: u32) -> Option<String> {
         self.pods.get(&ordinal).and_then(address)
     }
 
-    /// What tells a broker's process from all others, also from earlier ones of its pod.
+    /// Uniquely identifies a broker's process, even among earlier processes of the same pod.
     pub(crate) fn process(&self, ordinal: u32) -> String {
         let Some(pod) = self.pods.get(&ordinal) else { return String::new() };
         let container = broker_container(pod).and_then(|broker| broker.container_id.as_deref());
@@ -200,7 +201,7 @@ impl Observed {
 pub(crate) async fn read(resource: &MessageQueue, context: &Context) -> Result<Observed, ReconcileError> {
     let cluster = ObjectRef::from_obj(resource);
     let formed = resource.status.as_ref().and_then(|status| status.formation.as_ref()).is_some_and(|it| it.complete);
-    // What is wanted, and what is not any more, is of a spec.
+    // Which objects are wanted or surplus depends on the spec's generation.
     let generation = |resource: &MessageQueue| resource.metadata.generation;
     let is_of_spec = |kept: &Observed| kept.resource.as_ref().is_some_and(|of| generation(of) == generation(resource));
     let mut observed = match context.snapshots.get(&cluster).filter(|kept| formed && is_of_spec(kept)) {
@@ -224,12 +225,13 @@ pub(crate) async fn read(resource: &MessageQueue, context: &Context) -> Result<O
     Ok(observed)
 }
 
-/// What Kubernetes has.
+/// Reads the cluster's state from Kubernetes.
 async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observed, ReconcileError> {
     let name = resource.name_any();
     let namespace = resource.namespace().unwrap_or_default();
     let Some(current) = current(context, &namespace, &name).await? else { return Ok(Observed::default()) };
-    // All else is of the spec that is carried out. A watch may be behind: what is somebody else's would not be seen, and taken.
+    // All other reads follow the spec that is applied. With a lagging watch, a foreign object could be missed and taken
+    // over.
     let resource = &current;
     let claims = claims(context, &namespace, &name).await?;
     let wanted = wanted(resource, led_to_while_stopped(&claims));
@@ -248,7 +250,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     let credentials = remembered_credentials(resource, &objects, &lost_authorities, context)?;
     let pods = pods(context, &namespace, &name, stateful_set.as_ref()).await?;
     objects.extend(still_mounted(context, resource, &wanted, &pods).await?);
-    // They are words for people, and a large Kubernetes keeps them in a store of their own: nothing waits for them.
+    // Events are only informational, and a large Kubernetes keeps them in a separate store, so nothing waits for them.
     let events = events(context, &namespace, &name, stateful_set.as_ref(), &pods, &claims).await;
     let events = events.inspect_err(|error| {
         tracing::debug!(cluster = name, error = %chain(error), "what Kubernetes said last is not known");
@@ -284,7 +286,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     };
     let missing = (0..observed.replicas()).filter(|ordinal| !observed.pods.contains_key(ordinal)).collect();
     observed.long_missing = context.remembered.long_missing(&uid, missing, &context.clusters);
-    // One that is not the cluster's own may be an old copy, which is not to be put back when it is deleted.
+    // A record that the cluster does not own may be an old copy, which must not be restored when it is deleted.
     match Recipe::kept(&name, &observed).filter(|_| can_be_recorded(&name, &uid, &observed)) {
         Some(recipe) => context.remembered.keep_recipe(&uid, recipe, &context.clusters),
         None => observed.lost_recipe = context.remembered.recipe(&uid),
@@ -292,7 +294,8 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     Ok(observed)
 }
 
-/// Whether nothing is on its way anywhere that no watch tells of: all pods are ready, all volumes bound, all Secrets there.
+/// Whether no change is pending that the watches would miss: all pods are ready, all volumes are bound, and all Secrets
+/// exist.
 fn is_calm(observed: &Observed) -> bool {
     let replicas = observed.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
     replicas.and_then(|replicas| usize::try_from(replicas).ok()) == Some(observed.pods.len())
@@ -308,7 +311,7 @@ pub(super) async fn current(
     namespace: &str,
     name: &str,
 ) -> Result<Option<MessageQueue>, ReconcileError> {
-    // Not from the cache of the watch: whether the cluster was formed already must never be read from the past.
+    // Bypass the watch cache: whether the cluster is already formed must never be a stale read.
     Api::<SentCluster>::namespaced(context.client.clone(), namespace)
         .get_opt(name)
         .await
@@ -316,7 +319,7 @@ pub(super) async fn current(
         .map_err(|source| ReconcileError::Read { what: format!("MessageQueue {name}"), source })
 }
 
-/// The objects that the cluster's spec asks for; while none runs, so many brokers have Services of their own.
+/// Returns the objects that the spec asks for. While no broker runs, `stopped` brokers have Services of their own.
 fn wanted(resource: &MessageQueue, stopped: u32) -> BTreeSet<(Kind, String)> {
     let cluster = resource.name_any();
     let cluster = cluster.as_str();
@@ -332,7 +335,7 @@ fn wanted(resource: &MessageQueue, stopped: u32) -> BTreeSet<(Kind, String)> {
         (Kind::PodDisruptionBudget, names::pod_disruption_budget(cluster)),
         (Kind::StatefulSet, names::stateful_set(cluster)),
     ]);
-    // In another mode these names are anybody's.
+    // In other modes, anybody may use these names.
     match resource.spec.tls.as_ref().map(|tls| tls.mode) {
         Some(TlsMode::Generated) => wanted.extend([
             (Kind::Secret, names::client_authority(cluster)),
@@ -346,14 +349,14 @@ fn wanted(resource: &MessageQueue, stopped: u32) -> BTreeSet<(Kind, String)> {
     if resource.spec.network_policy.as_ref().is_none_or(|policy| policy.mode == NetworkPolicyMode::Managed) {
         wanted.insert((Kind::NetworkPolicy, names::network_policy(cluster)));
     }
-    // Those that are to go have theirs until they are gone.
+    // Brokers that are being removed keep their Services until they are gone.
     let running = resource.status.as_ref().map_or(0, |status| status.nodes.len());
     let there = if running == 0 { stopped } else { u32::try_from(running).unwrap_or_default() };
     let brokers = u32::try_from(resource.spec.replicas).unwrap_or_default().max(there).min(names::MOST_BROKERS);
     let listeners = Cluster::check(resource).map(|cluster| cluster.listeners).unwrap_or_default();
     let exposed =
         listeners.iter().filter_map(|listener| Some((&listener.name, listener.exposure.as_ref()?.each_broker)));
-    // A listener that is gone from the spec is led to as long as brokers have it.
+    // A listener that was removed from the spec is still routed to while brokers run it.
     let is_left = |name: &String| names::is_plain(name) && listeners.iter().all(|listener| listener.name != *name);
     let led_to = resource.status.iter().flat_map(|status| &status.endpoints).filter(|led_to| is_left(&led_to.name));
     let left = led_to.take(MOST_LEFT).map(|led_to| (&led_to.name, !led_to.brokers.is_empty()));
@@ -387,7 +390,7 @@ pub(super) async fn objects(
     Ok(objects)
 }
 
-/// The Secrets that the operator made for the listeners, where the spec asks for them no more and a broker has yet to be restarted.
+/// Returns the generated listener Secrets, if the spec no longer asks for them but a broker has yet to be restarted.
 async fn still_mounted(
     context: &Context,
     resource: &MessageQueue,
@@ -409,7 +412,7 @@ fn mounts(pod: &Pod, secret: &str) -> bool {
     volumes.any(|volume| volume.secret.as_ref().is_some_and(|it| it.secret_name.as_deref() == Some(secret)))
 }
 
-/// The Secret that somebody else makes for the listeners.
+/// Reads the externally provided Secret for the listeners.
 async fn given_certificate(
     context: &Context,
     namespace: &str,
@@ -438,8 +441,9 @@ fn typed<T: DeserializeOwned>(
     serde_json::from_value(value).map(Some).map_err(malformed)
 }
 
-/// Whether what is in a Secret is the cluster's. One that is there has what bears these names, whoever's it is. A new one waits
-/// until what is somebody else's is gone, or an earlier cluster's: who knows that is not to get in.
+/// Whether the cluster uses a Secret's content. A formed cluster uses the Secrets of these names, whoever owns them. A
+/// new cluster waits until a foreign Secret, or an earlier cluster's, is gone: whoever knows its content must not get
+/// access.
 fn is_in_use(resource: &MessageQueue, secret: &Secret) -> bool {
     resource.status.as_ref().and_then(|status| status.formation.as_ref()).is_some_and(|it| it.complete)
         || controls(resource, secret)
@@ -450,8 +454,8 @@ pub(super) fn controls(resource: &MessageQueue, object: &impl ResourceExt) -> bo
     controller(object).is_some_and(|owner| Some(&owner.uid) == resource.metadata.uid.as_ref())
 }
 
-/// Notes the authorities that there are, and gives those that somebody deleted, where they are known: with another one, whoever
-/// has a copy of `ca.crt` would be locked out, and brokers would not know each other any more.
+/// Remembers the existing CAs, and returns the deleted ones that it remembers. A new CA would lock out everybody with a
+/// copy of `ca.crt`, and brokers would no longer trust each other.
 fn lost_authorities(
     resource: &MessageQueue,
     objects: &BTreeMap<(Kind, String), DynamicObject>,
@@ -459,7 +463,7 @@ fn lost_authorities(
 ) -> Result<BTreeMap<String, Secret>, ReconcileError> {
     let (name, uid) = (resource.name_any(), resource.uid().unwrap_or_default());
     let mut lost = BTreeMap::new();
-    // A cluster that is there may come to need this name, which was anybody's until then.
+    // An existing cluster may start to need this name, which anybody could use until then.
     let of_clients = names::client_authority(&name);
     let is_foreign = |secret: &Secret| !controls(resource, secret) && !was_made_for_clients(&name, secret);
     for authority in [names::internal_authority(&name), of_clients.clone()] {
@@ -475,7 +479,7 @@ fn lost_authorities(
     Ok(lost)
 }
 
-/// The secrets that there are. What somebody deleted is put back as it was, where that is known.
+/// Returns the credentials. Deleted values are restored if they are remembered.
 fn remembered_credentials(
     resource: &MessageQueue,
     objects: &BTreeMap<(Kind, String), DynamicObject>,
@@ -496,7 +500,7 @@ fn remembered_credentials(
     Ok(credentials)
 }
 
-/// The secrets that there are; for those that there are not what they were, or new ones, which `apply` writes before
+/// Returns the existing credentials. Missing values come from `before` or are generated; `apply` writes them before
 /// anything uses them.
 fn credentials(
     user: Option<Secret>,
@@ -506,8 +510,8 @@ fn credentials(
 ) -> Credentials {
     let text = |secret: &Option<Secret>, key| secret.as_ref().and_then(|secret| secret_text(secret, key));
     let before = |part: fn(&Credentials) -> &String| before.as_ref().map(part).cloned();
-    // Name and password belong together: half of what was is not put beside half of what is.
-    // Who takes them out and leaves the rest asks for new ones.
+    // Name and password belong together, so never mix a remembered one with a current one. Removing them while leaving
+    // the other entries requests new ones.
     let (name, password) = if user.iter().flat_map(|secret| &secret.data).all(BTreeMap::is_empty) {
         (before(|it| &it.username), before(|it| &it.password))
     } else {

@@ -1,4 +1,4 @@
-//! Backups that are restored to see whether they can be: when the schedule asks for it, and how it went last.
+//! Verifies backups by restoring them: triggers scheduled verifications, and reports the latest result.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,13 +17,14 @@ use crate::{
     times::since,
 };
 
-/// How long the retention waits for a verification. Its pod has six hours once it runs, and may never run; the archive keeps all
-/// that is confirmed meanwhile.
+/// How long retention waits for a verification. Its pod gets six hours once it runs, and may never run; meanwhile the
+/// archive keeps all confirmed data.
 const KEPT_UNDER_WAY: Duration = Duration::from_secs(7 * 3600);
-/// How long it waits after the last one has ended: how it went is kept only in the backup, and an alert takes its time.
+/// How long retention waits after the latest verification has ended. Only the backup stores the result, and an alert
+/// takes time to fire.
 const KEPT_AFTER: Duration = Duration::from_secs(3600);
 
-/// Asks for the last backup to be restored where that is due.
+/// Requests a verification of the latest backup if one is due.
 pub(super) async fn carry_out(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -48,7 +49,7 @@ pub(super) async fn carry_out(
     }
 }
 
-/// The time that is due, and the backup that is to be restored then. One at a time.
+/// Returns the due time and the backup to verify. Only one verification runs at a time.
 fn due<'a>(
     plan: &BackupPlan,
     backups: &'a [Arc<Backup>],
@@ -56,7 +57,7 @@ fn due<'a>(
     now: Timestamp,
 ) -> Option<(Timestamp, &'a Backup)> {
     let schedule = plan.verify.as_ref()?;
-    // One that failed is never restored, though somebody may have asked for it.
+    // A failed backup is never verified, even if somebody requested it.
     let there = completed(backups);
     if there.iter().any(|(_, it)| backup::is_being_verified(it)) {
         return None;
@@ -68,15 +69,15 @@ fn due<'a>(
     there.first().map(|(_, last)| (due, *last))
 }
 
-/// The verification that ended last: when, whether it went well, and of which backup.
+/// Returns the latest finished verification: its time, whether it succeeded, and its backup.
 fn last_ended(backups: &[Arc<Backup>]) -> Option<((Timestamp, bool), &Backup)> {
     backups.iter().filter_map(|it| Some((backup::verified(it)?, &**it))).max_by_key(|((at, _), _)| *at)
 }
 
-/// Whether one of these backups stays for the sake of its verification, whatever the retention says.
+/// Whether `resource` is kept for its verification, regardless of retention.
 pub(super) fn keeps(resource: &Backup, backups: &[Arc<Backup>], now: Timestamp) -> bool {
     let Some(said) = backup::condition_of(resource, ConditionType::RestoreVerified) else { return false };
-    // Either way: what was written by a clock that was ahead keeps none for ever.
+    // Use the absolute difference, so that a timestamp from a fast clock does not keep a backup for ever.
     let age = now.duration_since(said.last_transition_time.0).unsigned_abs();
     if backup::is_being_verified(resource) {
         return age < KEPT_UNDER_WAY;
@@ -84,7 +85,7 @@ pub(super) fn keeps(resource: &Backup, backups: &[Arc<Backup>], now: Timestamp) 
     age < KEPT_AFTER && last_ended(backups).is_some_and(|(_, last)| last.metadata.name == resource.metadata.name)
 }
 
-/// How it went last; nothing where nobody asks for it.
+/// Returns the condition for the latest verification, or `None` if nobody requests any.
 pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Option<Verdict> {
     let says = |status, reason, message: String| {
         Some(Verdict { kind: ConditionType::RestoreVerified, status, reason, message })
@@ -93,7 +94,7 @@ pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) 
     let Some(((at, good), last)) = last_ended(backups) else {
         let due = next(now).map(|next| format!("; that is due at {}", next.strftime("%FT%TZ")));
         plan.verify.as_ref()?;
-        // The retention may have taken the last one that was restored, and with it the time to count from.
+        // Retention may have deleted the last verified backup, and with it the time to count from.
         if let Some(message) = backups.iter().find_map(|it| takes_too_long(it, now)) {
             return says(Some(false), Reason::VerificationOverdue, message);
         }
@@ -118,7 +119,7 @@ pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) 
     says(Some(true), Reason::Verified, format!("backup {name} was restored at {when}, and is as it was backed up"))
 }
 
-/// Says what a backup waits for that is being restored for too long.
+/// Describes what a verification is waiting for, if it is taking too long.
 fn takes_too_long(resource: &Backup, now: Timestamp) -> Option<String> {
     let waits = backup::condition_of(resource, ConditionType::RestoreVerified)?;
     let began = waits.last_transition_time.0;

@@ -11,7 +11,7 @@ use crate::{
     objects::Kind,
 };
 
-/// Where clients reach each listener of a cluster that has so many brokers.
+/// Returns the endpoint of each listener, for a cluster of `brokers` brokers.
 pub(crate) fn of(cluster: &Cluster, observed: &Observed, brokers: u32) -> Vec<Endpoint> {
     let service = |name: &str, port| format!("{name}.{}.svc:{port}", cluster.namespace);
     let listeners = cluster.listeners.iter().map(|listener| {
@@ -37,11 +37,12 @@ pub(crate) fn of(cluster: &Cluster, observed: &Observed, brokers: u32) -> Vec<En
     listeners.collect()
 }
 
-/// A cluster with the names, ports and TLS of the listeners that its status says clients are led to: those of its spec may wait
-/// for restarts. Who may use them, and how from outside, is left out. Where the status names none yet, it is as its spec says.
+/// Returns `cluster` with the listener names, ports and TLS that its status advertises, because the spec's listeners
+/// may be waiting for restarts. Access rules and exposure are omitted. If the status lists none yet, the spec's
+/// listeners stay.
 pub(crate) fn as_told(mut cluster: Cluster, resource: &MessageQueue) -> Cluster {
     let listener = |endpoint: &Endpoint| {
-        // Only a check makes one.
+        // Only validation can construct a listener, so clone one.
         let mut listener = cluster.listeners.first()?.clone();
         listener.name.clone_from(&endpoint.name);
         listener.port = endpoint.address.rsplit_once(':')?.1.parse().ok()?;
@@ -57,7 +58,7 @@ pub(crate) fn as_told(mut cluster: Cluster, resource: &MessageQueue) -> Cluster 
     cluster
 }
 
-/// Host and port from outside: of all brokers, or of one of them.
+/// Returns the external host and port for all brokers, or for `broker`.
 fn external(cluster: &Cluster, observed: &Observed, listener: &ListenerPort, broker: Option<u32>) -> Option<String> {
     let exposure = listener.exposure.as_ref()?;
     let named = match broker {
@@ -92,7 +93,7 @@ fn machine(observed: &Observed, broker: Option<u32>) -> Option<String> {
     }
 }
 
-/// Whether a listener is reached at the address of a machine, which somebody has to ask for.
+/// Whether a listener is reached at a machine's address, which must be looked up.
 pub(crate) fn at_machines(exposure: Option<&ferrymq_api::ExposeSpec>) -> bool {
     exposure.is_some_and(|exposure| {
         let unnamed = exposure.host.is_none() || (exposure.each_broker && exposure.broker_host.is_none());
@@ -100,7 +101,7 @@ pub(crate) fn at_machines(exposure: Option<&ferrymq_api::ExposeSpec>) -> bool {
     })
 }
 
-/// What the condition says.
+/// Computes the `ListenersExposed` condition.
 pub(crate) fn judge(cluster: &Cluster, observed: &Observed, brokers: u32) -> Verdict {
     let kind = ConditionType::ListenersExposed;
     let outside = |exposure: &Exposure| exposure.kind != ExposeType::ClusterIp;

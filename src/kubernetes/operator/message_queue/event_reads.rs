@@ -1,4 +1,4 @@
-//! What Kubernetes said last of volumes that are not there, and of pods that were not made: part of the reads of a reconcile.
+//! Reads, for a reconcile, the latest events about missing volumes and about pods that were not created.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt, api::ListParams};
 
 use crate::{context::Context, error::ReconcileError, message_queue::dereference::Said, names};
 
-/// What Kubernetes said last of claims that are not bound and of pods that are not there. Asked for only where some are.
+/// Returns the latest events about unbound claims and missing pods. Queries only if there are any.
 pub(crate) async fn events(
     context: &Context,
     namespace: &str,
@@ -44,14 +44,14 @@ pub(crate) async fn events(
     Ok((of_claims, refusal))
 }
 
-/// Why a pod was not made, where that is the last that was said of it.
+/// Returns why a pod was not created, if that is the latest event about it.
 fn last_refusal(events: &[Event], pod: &str) -> Option<String> {
     let of_pod = format!("Pod {pod} in");
     let last = events.iter().rev().find(|event| event.message.as_ref().is_some_and(|text| text.contains(&of_pod)))?;
     last.message.clone().filter(|_| last.reason.as_deref() == Some("FailedCreate"))
 }
 
-/// The events of an object of the last ten minutes, the oldest first.
+/// Returns an object's events from the last ten minutes, oldest first.
 async fn events_of<K: ResourceExt>(
     context: &Context,
     namespace: &str,
@@ -71,7 +71,7 @@ async fn events_of<K: ResourceExt>(
     Ok(events)
 }
 
-/// When an event was last seen, in seconds of the epoch; the several ways of writing it differ by who wrote it.
+/// When an event was last seen, in Unix seconds. Different reporters use different fields for it.
 fn event_second(event: &Event) -> i64 {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref()).map(|time| time.0);
     let last = event.last_timestamp.as_ref().map(|time| time.0);

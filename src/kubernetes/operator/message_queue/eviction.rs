@@ -1,8 +1,8 @@
-//! How the pod of a broker is taken away, which is made anew then: by an eviction, as `kubectl drain` does it. What the operator
-//! knows of the pods may be seconds old, and so may what whoever drains a machine knows: the API server compares both with the
-//! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always: where the budget keeps such
-//! a one from drains, as its volume could go with its machine, the operator deletes it. Not while a drain may
-//! wait for just that pod, and the others cannot do without its volume.
+//! Removes a broker's pod, so that it is recreated, by eviction, as `kubectl drain` does. Both the operator's and a
+//! drainer's view of the pods may be seconds old; the API server checks both against the cluster's PodDisruptionBudget
+//! and lets one pod go at a time. An unready pod may always go: if the budget protects it from drains, because its
+//! volume could disappear with its machine, the operator deletes it. The exception is when a drain may be waiting for
+//! just that pod and the other brokers need its volume.
 //!
 //! An eviction is two writes: the budget is charged, and then the pod is deleted. One that is cut short between them leaves the pod
 //! in the budget's `disruptedPods`, and for two minutes no pod is evicted for that charge, not even this one. The operator then
@@ -33,25 +33,26 @@ use crate::{
     objects::Kind,
 };
 
-/// For how long a budget's charge for a pod is relied on: half of the time after which Kubernetes takes it back, and lets a drain
-/// have another pod (`DeletionTimeout` of its disruption controller).
+/// How long a budget's charge for a pod is relied on: half the time after which Kubernetes drops it and lets a drain
+/// evict another pod (`DeletionTimeout` in its disruption controller).
 const CHARGE_HOLDS: SignedDuration = SignedDuration::from_secs(60);
 
 /// The cause of a refusal by a budget, as `k8s.io/api/policy/v1` has it.
 const BUDGET: &str = "DisruptionBudget";
 
-/// How the API server says that a pod has several budgets: in an answer of 500, which has neither a reason nor a cause.
+/// The API server's message for a pod with several budgets. It comes in a 500 response with neither a reason nor a
+/// cause.
 const SEVERAL_BUDGETS: &str = "more than one PodDisruptionBudget";
 
-/// Whether the budget is shut for the sake of one broker, which has what is nowhere else, on a volume whose claim is deleted or
-/// `Lost`. Any other one may be restarted, and Kubernetes evicts none meanwhile, whoever asks.
+/// Whether the budget is zero to protect one broker that holds the only copy of some data, on a volume whose claim is
+/// deleted or `Lost`. Any other broker may be restarted, and meanwhile Kubernetes refuses all evictions.
 pub(crate) fn is_for_another(cluster: &str, observed: &Observed) -> bool {
     build::budget(cluster, observed) == Some(0)
         && observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal))
 }
 
-/// Whether the budget was charged for the eviction of a broker's pod, which is still there, and is met without it. Its deletion then
-/// takes nothing more from the budget.
+/// Whether the budget was already charged for evicting a broker's pod that still exists, and is satisfied without that
+/// pod. Deleting the pod then costs no further budget.
 pub(crate) fn is_charged(cluster: &str, observed: &Observed, ordinal: u32, now: Timestamp) -> bool {
     let charged = || {
         let budget = observed.objects.get(&(Kind::PodDisruptionBudget, names::pod_disruption_budget(cluster)))?;
@@ -67,8 +68,8 @@ pub(crate) fn is_charged(cluster: &str, observed: &Observed, ordinal: u32, now: 
     charged().unwrap_or(false)
 }
 
-/// Evicts a pod: this one, and no other of its name. Returns why it stays for now, where its budget does not allow it to go.
-/// Where no eviction would ever get it away it is deleted, if it may be.
+/// Evicts a pod, but never another pod of the same name. Returns the reason if its budget forbids that for now. If no
+/// eviction could ever succeed, deletes the pod, provided `may_delete` is set.
 pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod, may_delete: bool) -> Result<Option<String>, kube::Error> {
     #[cfg(test)]
     if crate::model::Flaw::DeletePods.is_set() || crate::model::Flaw::RestartAtOnce.is_set() {
@@ -83,11 +84,13 @@ pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod, may_delete: bool) -> Resul
             ..meta::DeleteOptions::default()
         }),
     };
-    // `Api::evict` writes `delete_options`, which the API server does not know: another pod of that name would go.
+    // `Api::evict` sends `delete_options`, which the API server does not recognise, so it could evict another pod of
+    // that name.
     let answer: Result<Status, _> = pods.create_subresource("eviction", &name, &PostParams::default(), &eviction).await;
     match answer {
         Ok(_) => Ok(None),
-        // A user has made another budget for it. Kubernetes evicts nobody then, so that no other one goes meanwhile.
+        // A user has created another budget for the pod. Kubernetes then refuses all evictions, so no other pod goes
+        // meanwhile.
         Err(kube::Error::Api(status)) if status.code == 500 && status.message.contains(SEVERAL_BUDGETS) => {
             if may_delete { delete(pods, pod).await.map(|()| None) } else { Ok(Some(status.message.clone())) }
         }
@@ -100,15 +103,16 @@ pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod, may_delete: bool) -> Resul
     }
 }
 
-/// Deletes a pod whatever its budget says: this one, and no other of its name.
+/// Deletes a pod regardless of its budget, but never another pod of the same name.
 pub(crate) async fn delete(pods: &Api<Pod>, pod: &Pod) -> Result<(), kube::Error> {
     let preconditions = Preconditions { uid: pod.uid(), resource_version: None };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     pods.delete(&pod.name_any(), &parameters).await.map(|_| ())
 }
 
-/// Deletes a pod that is not ready, unless it has changed since it was read: it may be ready by now. Returns whether it goes. Else a
-/// broker that cannot start would never get what it can start with, as no budget is met without it.
+/// Deletes an unready pod, unless it changed since it was read: it may be ready by now. Returns whether it was deleted.
+/// Without this, a broker that cannot start would never get a working template, because no budget is satisfied without
+/// it.
 async fn delete_unready(pods: &Api<Pod>, pod: &Pod) -> Result<bool, kube::Error> {
     if is_ready(pod) {
         return Ok(false);
@@ -122,7 +126,7 @@ async fn delete_unready(pods: &Api<Pod>, pod: &Pod) -> Result<bool, kube::Error>
     }
 }
 
-/// What a budget says that does not allow something.
+/// Returns the message of a refusal by a budget.
 fn of_budget(status: &Status) -> Option<String> {
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
     causes.find(|cause| cause.reason == BUDGET).map(|cause| cause.message.clone())

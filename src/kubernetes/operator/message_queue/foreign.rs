@@ -1,4 +1,4 @@
-//! What is said where the volumes are not all of the cluster that was written down, or of one cluster. Pure.
+//! The message for volumes that do not all belong to the recorded cluster, or to a single cluster. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,8 @@ use ferrymq_api::{Cluster, FormationRecord};
 
 use crate::names;
 
-/// The record proves nothing: it may be of whoever answered first, or of a cluster that was begun empty by mistake.
+/// The record proves nothing: it may describe whichever broker answered first, or a cluster that was started empty by
+/// mistake.
 const KEEP_ALL: &str = "delete and empty no volume: each of these clusters may have messages that are nowhere else, and \
                         docs/troubleshooting.md says for ForeignCluster how to tell which one is to go on";
 
@@ -38,7 +39,7 @@ pub(super) fn different_clusters(
         parts.push(format!("this MessageQueue has cluster {} on record", recorded.cluster_id));
     }
     parts.push(KEEP_ALL.to_owned());
-    // Where the brokers agree, only the record has to change.
+    // If the brokers agree, only the record has to change.
     if let Some(id) = holders.keys().next().filter(|_| holders.len() == 1) {
         parts.push(format!(
             "to go on with cluster {id}, set storage.reclaimPolicy to Retain, delete this MessageQueue, and make it again \

@@ -1,5 +1,5 @@
-//! Whether a cluster is to be formed. Once: what decides is what the status says was done, and what the brokers say they
-//! are; that all volumes are empty is no reason.
+//! Decides whether to form a cluster, which happens only once. The record in the status and the brokers' reported state
+//! decide; empty volumes alone are no reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,15 @@ use crate::{
 /// What is to be done about forming.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Forming {
-    /// Not all brokers are there to be asked.
+    /// Not all brokers can be queried.
     Wait(String),
-    /// Write down which cluster is to be formed; carry it out afterwards.
+    /// Record which cluster to form; form it afterwards.
     Record(FormationRecord),
-    /// Brokers have a cluster that this resource does not know of: it was made again over volumes that were retained.
+    /// The brokers have a cluster that this resource does not know: the resource was recreated over retained volumes.
     Adopt(FormationRecord),
-    /// Carry out what was written down.
+    /// Form the recorded cluster.
     Form(FormationRecord),
-    /// A broker serves in the cluster: write down that it is done.
+    /// A broker serves in the cluster: record that forming is complete.
     Finish,
     /// There is nothing to do: the cluster is there, or will be found by its brokers themselves.
     Done,
@@ -79,8 +79,8 @@ pub(crate) fn decide(
     }
 }
 
-/// Why no cluster is begun yet, though all brokers that are asked for are empty: a volume that is older than the resource may
-/// hold one, and its broker, which is started to see that, has not said so far.
+/// Why forming waits although all requested brokers are empty: a volume older than the resource may hold a cluster, and
+/// its broker, started to find out, has not answered yet.
 pub(crate) fn unheard_volume(resource: &MessageQueue, cluster: &Cluster, observed: &Observed) -> Option<String> {
     let since = resource.creation_timestamp()?;
     let (ordinal, claim) = observed.claims.iter().find(|(ordinal, claim)| {
@@ -93,14 +93,14 @@ pub(crate) fn unheard_volume(resource: &MessageQueue, cluster: &Cluster, observe
     ))
 }
 
-/// Why the data is not known to be lost, though all brokers that are asked for are empty: one that was to go may have it.
+/// Why the data may not be lost although all requested brokers are empty: a broker that was being removed may have it.
 pub(crate) fn may_be_left(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let (ordinal, claim) = observed.claims.iter().find(|(ordinal, claim)| is_unheard(observed, **ordinal, claim))?;
     let (pod, claim) = (names::pod(&cluster.name, *ordinal), claim.name_any());
     Some(format!("waiting for {pod} to answer: the brokers that do are empty, and {claim} may hold all that is left"))
 }
 
-/// A volume may hold something, and its broker does not say what.
+/// Whether a volume may hold data while its broker does not answer.
 pub(super) fn is_unheard(observed: &Observed, ordinal: u32, claim: &PersistentVolumeClaim) -> bool {
     is_bound(claim)
         && claim.metadata.deletion_timestamp.is_none()
@@ -108,8 +108,8 @@ pub(super) fn is_unheard(observed: &Observed, ordinal: u32, claim: &PersistentVo
         && observed.node(ordinal).is_none()
 }
 
-/// Written down, not known to be done, and brokers have been given their places. That proves only that it was begun: whoever
-/// carried it out may have got no further. One that serves, or knows of it from its catalogue, proves that it is done.
+/// Handles an incomplete record when brokers already have a cluster ID. That proves only that forming started; it may
+/// have stopped there. A broker that serves, or whose catalogue says formed, proves that it finished.
 fn go_on(
     cluster: &Cluster,
     recorded: &FormationRecord,
@@ -123,9 +123,10 @@ fn go_on(
     if !found_on_volumes {
         return Forming::Form(recorded.clone());
     }
-    // Whoever began it wrote down who was to be a member in a resource that is gone. Nobody has anything of it.
+    // The member list was recorded in a resource that no longer exists. No broker has any data.
     if all_answer && brokers.values().all(is_empty) {
-        // One that has a place never asks to be taken in. So it is a member also beyond `replicas`, and leaves as any other.
+        // A broker with a cluster ID never asks to join. So it becomes a member even beyond `replicas`, and leaves like
+        // any other.
         let placed = brokers.iter().filter(|(_, node)| node.cluster_id.is_some());
         let count = placed.map(|(ordinal, _)| ordinal + 1).fold(cluster.replicas, u32::max);
         let missing = missing_of(count, brokers);
@@ -135,7 +136,7 @@ fn go_on(
         return Forming::Record(first_of(count, cluster, brokers, &recorded.cluster_id));
     }
     if let Some(begun_by) = begun_by(brokers) {
-        // Those that vote in the catalogue are the members. An empty one would get the number of one that has voted.
+        // The catalogue's voters are the members. An empty broker would get the node ID of one that has voted.
         let has_place = |ordinal: u32| brokers.get(&ordinal).is_some_and(|node| node.cluster_id.is_some());
         if begun_by == cluster.replicas && (0..begun_by).all(has_place) {
             return Forming::Record(first_of(begun_by, cluster, brokers, &recorded.cluster_id));
@@ -153,12 +154,12 @@ fn go_on(
     ))
 }
 
-/// How many brokers have begun a catalogue, where its leader says that the cluster is not formed in it.
+/// How many brokers started a catalogue whose leader reports that the cluster is not formed.
 fn begun_by(brokers: &BTreeMap<u32, NodeStatus>) -> Option<u32> {
     brokers.values().find_map(|node| node.begun_by)
 }
 
-/// Written down, not known to be done, and every broker is empty.
+/// Handles an incomplete record when every broker is empty.
 fn carry_out(
     cluster: &Cluster,
     recorded: &FormationRecord,
@@ -169,15 +170,15 @@ fn carry_out(
     if still_there == recorded.members.len() && still_there > 0 {
         return Forming::Form(recorded.clone());
     }
-    // A broker lost its volume before it was known whether the cluster was formed. A majority that is there unchanged and
-    // knows of no cluster proves that it was not: nothing was ever confirmed to anybody.
+    // A broker lost its volume before it was known whether the cluster was formed. An unchanged majority that knows no
+    // cluster proves that it was not, so nothing was ever confirmed to a client.
     if still_there * 2 > recorded.members.len() {
         return Forming::Record(first_of(cluster.replicas, cluster, brokers, new_id));
     }
     Forming::DataLost(data_lost(recorded, cluster))
 }
 
-/// How many of those that were written down as members answer, with the volumes that they had then.
+/// Counts the recorded members that answer and still have their original volumes.
 pub(super) fn unchanged_members<'a>(
     recorded: &FormationRecord,
     answer: impl Fn(u32) -> Option<&'a NodeStatus>,
@@ -188,8 +189,8 @@ pub(super) fn unchanged_members<'a>(
     unchanged.count()
 }
 
-/// What to do where some brokers have their data still, and are no majority any more without those that lost theirs: none can
-/// be taken in then, and only a person decides that what is left is enough.
+/// Returns advice if some brokers still have their data but lack a quorum without those that lost theirs. No broker can
+/// join then, and only a person can decide that the remaining data is enough.
 pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let (members, others) = match &observed.view {
         Some(view) => by_vote(view),
@@ -208,7 +209,7 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     let left =
         names::pod(&cluster.name, *rest.iter().chain(others.iter().filter(|other| !is_lost(other))).find(has_data)?);
     let lost: Vec<String> = lost.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
-    // Both ways out end the brokers that are left.
+    // Both remedies stop the remaining brokers.
     let first = going_volumes::save_mounts(cluster, observed, observed.pods.keys().copied());
     let first = first.map(|first| format!("{first}; only then ")).unwrap_or_default();
     Some(format!(
@@ -222,12 +223,13 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     ))
 }
 
-/// The brokers that vote in the catalogue, and the others: of a large cluster only some do.
+/// Splits the brokers into catalogue voters and the rest. In a large cluster only some vote.
 fn by_vote(view: &ClusterStatus) -> (BTreeSet<u32>, BTreeSet<u32>) {
     let catalogue = view.shards.iter().find(|shard| shard.id == 0);
     let (mut voters, mut others) = (BTreeSet::new(), BTreeSet::new());
     for node in &view.nodes {
-        // Not `voters`: of a leader, these may be nodes that were replaced, and are not listed. Who leaves may vote still.
+        // Not `voters`: a leader's voters may include replaced nodes, which are not listed. A draining node may still
+        // vote.
         let votes = node.draining || catalogue.is_none_or(|catalogue| catalogue.placed_on.contains(&node.id));
         let side = if votes { &mut voters } else { &mut others };
         side.insert(node.ordinal);
@@ -235,14 +237,16 @@ fn by_vote(view: &ClusterStatus) -> (BTreeSet<u32>, BTreeSet<u32>) {
     (voters, others)
 }
 
-/// A broker is no help towards a majority: it is empty, or has a volume whose node was replaced, or came in and was never filled.
+/// Whether a broker cannot contribute to a quorum: it is empty, its volume belongs to a replaced node, or it joined and
+/// never received data.
 fn has_no_vote(node: &NodeStatus, observed: &Observed) -> bool {
-    // Numbers only grow. One that is higher than the view has came in later, and one that it has elsewhere is only misplaced.
+    // Node IDs only increase. An ID higher than the view's joined later, and one that the view has at another ordinal
+    // is merely misplaced.
     let is_replaced = observed.view.as_ref().zip(node.node_id).is_some_and(|(view, id)| {
         view.nodes.iter().all(|member| member.id != id)
             && view.nodes.iter().any(|member| member.ordinal == node.ordinal && member.id > id)
     });
-    // Those that a cluster was formed with vote before they have anything.
+    // Founding members vote before they have any data.
     let recorded = observed.resource.as_ref().and_then(|resource| resource.status.as_ref()?.formation.as_ref());
     let is_first = recorded.is_some_and(|recorded| recorded.members.iter().any(|member| member.uuid == node.uuid));
     is_unformed(node) || is_replaced || (node.formed == Some(false) && !is_first)
@@ -252,12 +256,12 @@ pub(super) fn is_unformed(node: &NodeStatus) -> bool {
     node.phase == Phase::Unformed && node.cluster_id.is_none()
 }
 
-/// It has nothing: it belongs to no cluster, or was given its place in one that was never formed.
+/// Whether a broker has no data: it belongs to no cluster, or to one that was never formed.
 pub(super) fn is_empty(node: &NodeStatus) -> bool {
     is_unformed(node) || node.formed == Some(false)
 }
 
-/// Those of the first so many brokers that do not answer.
+/// Returns the ordinals below `count` whose brokers do not answer.
 fn missing_of(count: u32, brokers: &BTreeMap<u32, NodeStatus>) -> Vec<u32> {
     (0..count).filter(|ordinal| !brokers.contains_key(ordinal)).collect()
 }
@@ -273,7 +277,7 @@ fn wait(cluster: &Cluster, missing: &[u32]) -> Forming {
     })
 }
 
-/// The record of a cluster that is to be formed of so many brokers.
+/// Returns the record for forming a cluster from the first `count` brokers.
 fn first_of(count: u32, cluster: &Cluster, brokers: &BTreeMap<u32, NodeStatus>, id: &str) -> FormationRecord {
     let members = brokers
         .iter()
@@ -301,7 +305,7 @@ fn data_lost(recorded: &FormationRecord, cluster: &Cluster) -> String {
     )
 }
 
-/// A backup is to be restored, and there is something already.
+/// The message for a restore onto volumes that already hold a cluster.
 fn occupied(cluster: &Cluster, id: &str) -> String {
     let claims: Vec<String> = (0..cluster.replicas).map(|ordinal| names::claim(&cluster.name, ordinal)).collect();
     format!(

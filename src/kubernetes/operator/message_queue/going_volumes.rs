@@ -1,5 +1,5 @@
-//! Volumes whose claims are deleted or `Lost`, and that last only as long as their brokers run. No sound volume is emptied onto
-//! them where shards would depend on them: that one is deleted afterwards. Pure.
+//! Volumes whose claims are deleted or `Lost`, and that last only while their brokers run. A healthy volume is not
+//! drained onto them if shards would then depend on them, because the healthy one is deleted afterwards. Pure.
 
 use ferrymq_admin_api::{ClusterStatus, NodeView};
 use ferrymq_api::Cluster;
@@ -9,16 +9,18 @@ use crate::{
     names,
 };
 
-/// What brokers are emptied for.
+/// Why brokers are drained.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose {
-    /// There are to be fewer.
+    /// The cluster scales down.
     FewerBrokers,
-    /// They are to have smaller volumes. Brokers beyond those that are asked for go only afterwards, and get their share until then.
+    /// The volumes shrink. Brokers beyond the requested count are removed only afterwards, and take their share of
+    /// shards until then.
     SmallerVolumes,
 }
 
-/// Whether a broker has a pod on a volume that holds something, and goes with that pod, as its claim is deleted or `Lost`.
+/// Whether a broker's pod uses a volume that holds data and disappears with the pod, because its claim is deleted or
+/// `Lost`.
 pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
     let goes_with_claim = restart::loses_volume(observed, ordinal)
         && observed.pods.contains_key(&ordinal)
@@ -31,14 +33,14 @@ pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
 /// so this ends with the pod, or when the claim is bound again.
 pub(super) fn has_only_mount(observed: &Observed, ordinal: u32) -> bool {
     let Some(pod) = observed.pods.get(&ordinal) else { return false };
-    // One answer that is missed must not cost the mount.
+    // A single missed answer must not lose the mount.
     let runs = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
     observed.claims.get(&ordinal).is_some_and(|claim| trouble::phase(claim) == "Lost")
         && observed.node(ordinal).map_or(runs, |node| node.cluster_id.is_some())
         && !observed.lost_volumes.contains_key(&ordinal)
 }
 
-/// What comes before any of these brokers is stopped, where some have only their mounts.
+/// Returns what to do before stopping any of `ordinals`, if some can reach their data only through their current mount.
 pub(super) fn save_mounts(
     cluster: &Cluster,
     observed: &Observed,
@@ -59,8 +61,8 @@ pub(super) fn is_deleted(observed: &Observed, ordinal: u32) -> bool {
     observed.claims.get(&ordinal).is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
 }
 
-/// This step, or why not. A drain that was begun is taken back: shards go on moving by themselves, and the broker whose volume
-/// goes can be emptied only onto those that are not.
+/// Returns `step`, or a refusal. A drain in progress is undone: shards would keep moving by themselves, and the broker
+/// that is losing its volume can be drained only onto brokers that are not draining.
 pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus, purpose: Purpose, step: Step) -> Step {
     let begun = match step {
         Step::Tell { ordinal, draining: true } => Some(ordinal),
@@ -73,14 +75,14 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
     };
     let (mut emptied, others): (Vec<&NodeView>, Vec<&NodeView>) =
         view.nodes.iter().partition(|node| node.draining || begun == Some(node.ordinal));
-    // What is on a deleted volume already is no worse off anywhere else. Not so on a `Lost` one, which may be bound again.
+    // Data on a deleted volume is no worse off anywhere else. A `Lost` volume is different: it may be bound again.
     emptied.retain(|node| !is_deleted(observed, node.ordinal));
     let going: Vec<u32> =
         others.iter().map(|node| node.ordinal).filter(|it| stays(*it) && goes(observed, *it)).collect();
     if emptied.is_empty() || going.is_empty() || !may_take_majority(going.len(), view) {
         return step;
     }
-    // One that is away is given nothing back: it may be dead.
+    // Do not move shards back to an unreachable broker: it may be dead.
     let undo = emptied.iter().find(|node| node.draining && node.reachable).map(|node| node.ordinal);
     let (deleted, lost): (Vec<u32>, Vec<u32>) = going.into_iter().partition(|ordinal| is_deleted(observed, *ordinal));
     let claims = |ordinals: &[u32]| {
@@ -106,8 +108,8 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
     }
 }
 
-/// Whether a shard of queues has no majority without so many of its mirrors. Where none is so, brokers are emptied all the same:
-/// the others may be able to do without a deleted volume only once the share of a dead broker has moved.
+/// Whether some queue shard would lose its quorum without `volumes` of its mirrors. If none would, brokers are still
+/// drained: a deleted volume may become dispensable only after a dead broker's shards have moved.
 fn may_take_majority(volumes: usize, view: &ClusterStatus) -> bool {
     view.shards.iter().any(|shard| shard.id != 0 && !shard.removable && 2 * volumes >= shard.placed_on.len())
 }

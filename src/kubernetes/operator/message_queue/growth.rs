@@ -1,5 +1,5 @@
-//! What there is to say of volumes that are to be bigger. The API server takes a larger claim without asking the storage, which
-//! may never carry that out: only the claim's status tells. Nothing is done by this, and no broker is restarted for it. Pure.
+//! Reports on volumes that should expand. The API server accepts a larger claim without asking the storage, which may
+//! never expand it; only the claim's status shows that. This takes no action and restarts no broker. Pure.
 
 use ferrymq_api::{Cluster, Reason};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -14,16 +14,17 @@ use crate::{
     names,
 };
 
-/// How long Kubernetes may try before a person is asked: errors pass, and a file system waits a while in every growth.
+/// How long Kubernetes may try before a person is asked to act. Errors can be transient, and every file system resize
+/// is pending for a while.
 const GROWS_WITHIN: SignedDuration = SignedDuration::from_mins(10);
 
-/// The volume has grown, and its file system has not. That waits for a pod where there is none.
+/// The volume has grown, but its file system has not. If there is no pod, the resize waits for one.
 const PENDING: &str = "FileSystemResizePending";
 
 /// The conditions of a claim that say why it has not grown; the most telling first.
 const HINDRANCES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", PENDING];
 
-/// How it is with the volumes that are not as big as they are to be; nothing where all are.
+/// Reports on volumes that are smaller than desired, or returns `None` if there are none.
 pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Trouble> {
     let size = volumes::wanted(cluster, observed);
     let growing = volumes::growing(&size, observed);
@@ -35,7 +36,7 @@ pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) ->
     let name = |ordinal: &u32| names::claim(&cluster.name, *ordinal);
     let mut message = format!("{} grow to {}", small.iter().map(name).collect::<Vec<_>>().join(", "), size.text);
     let hindered = growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, now)?)));
-    // Of several, one that is behind may be the only one that can be restarted.
+    // Among several brokers, a lagging one may be the only one that can be restarted.
     match hindered.min_by_key(|(ordinal, it)| (it.advice.is_none(), !can_be_stopped(observed, **ordinal))) {
         Some((ordinal, Hindrance { said, advice: Some(advice) })) => {
             let message = format!("{} does not grow to {}, Kubernetes says {said}; {advice}", name(ordinal), size.text);
@@ -51,14 +52,15 @@ pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) ->
 
 /// Why a volume has not grown.
 struct Hindrance {
-    /// As Kubernetes says it.
+    /// The reason that Kubernetes gives.
     said: String,
-    /// What a person is to do; nothing while it may pass by itself.
+    /// Advice for the user; `None` while the problem may resolve itself.
     advice: Option<String>,
 }
 
 fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<Hindrance> {
-    // A size in between is no help: no claim is told to ask for less. So one that was only put off grows after all.
+    // An intermediate size does not help, because a claim's request is never lowered. So a volume whose expansion was
+    // only delayed still grows.
     const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or wait where it grows a \
                            volume only once in some hours; only where it never will, put storage.size or \
                            storage.autoGrow.limit back to what the volume has, as one that grows after all is replaced";
@@ -83,8 +85,9 @@ fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestam
     Some(Hindrance { said: format!("{}{words}", condition.type_), advice: advice.filter(|_| lasts) })
 }
 
-/// What a person is to do for a file system that waits. The operator restarts no broker that serves while a shard is behind, and
-/// that may be for want of this very room: a new volume has the size of the StatefulSet's template, whatever the others have.
+/// Returns advice for a pending file system resize. The operator restarts no serving broker while a shard lags, and the
+/// shard may lag for lack of this very space: a new volume gets the size in the StatefulSet's template, whatever the
+/// others have.
 fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     const WAITS: &str = "its file system may grow only when it is mounted anew";
     const BEHIND: &str = "and restarts wait until every shard is in sync, which may need that room";
@@ -110,7 +113,8 @@ fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> St
     }
 }
 
-/// Whether every shard goes on without a broker. One that stops already may still be said to be in sync.
+/// Whether every shard stays available without a broker. A broker that is already stopping may still be reported as in
+/// sync.
 fn can_be_stopped(observed: &Observed, ordinal: u32) -> bool {
     observed.pods.values().all(|pod| pod.metadata.deletion_timestamp.is_none())
         && observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty())

@@ -1,5 +1,4 @@
-//! What the API server has of the machines that brokers are on, and of volumes that lie on machines: part of the reads of a
-//! reconcile.
+//! Reads, for a reconcile, the brokers' machines and their machine-local volumes from the API server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +19,8 @@ use crate::{
     touched::Touched,
 };
 
-/// The zones of the machines that pods run on: what the label says that brokers are spread over. A machine that cannot be read
-/// has none: no reconcile waits for it.
+/// Returns the zone of each pod's machine: the value of the topology spread label. An unreadable machine has no zone
+/// and does not block the reconcile.
 pub(crate) async fn zones(
     context: &Context,
     resource: &MessageQueue,
@@ -39,8 +38,8 @@ pub(crate) async fn zones(
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// The addresses of the machines that pods run on, as far as clients come by them: the one that is reached from outside, or
-/// else the one within.
+/// Returns the addresses of the pods' machines, if clients connect through them: the external address, or else the
+/// internal one.
 pub(crate) async fn addresses(
     context: &Context,
     resource: &MessageQueue,
@@ -62,8 +61,8 @@ pub(crate) async fn addresses(
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// Machines that are not as they should be, volumes that went with theirs, and brokers whose machines may be being emptied. Asked
-/// for only where pods are not ready; what cannot be read is not known, and nothing is done by it.
+/// Returns unhealthy machines, volumes lost with their machines, and brokers whose machines may be draining. Queries
+/// only for unready pods. Anything unreadable counts as unknown and triggers no action.
 pub(crate) async fn machines(
     context: &Context,
     pods: &BTreeMap<u32, Pod>,
@@ -99,8 +98,8 @@ pub(crate) async fn machines(
     (unwell, lost.into_iter().flatten().collect(), drained)
 }
 
-/// The machine of a broker, where a drain may wait for its pod, and what only this broker has may go with that machine. Read at the
-/// last moment: no watch tells of machines.
+/// Returns a broker's machine if a drain may be waiting for its pod, and data that only this broker has could be lost
+/// with the machine. Read at the last moment, because machines are not watched.
 pub(super) async fn drained_machine(
     context: &Context,
     observed: &Observed,
@@ -111,14 +110,15 @@ pub(super) async fn drained_machine(
     let read = Api::<Node>::all(context.client.clone()).get_opt(&name).await;
     match read {
         Ok(node) => Ok(node.as_ref().is_some_and(machines::may_be_drained).then_some(name)),
-        // That does not pass: a broker that cannot start would never get what it can start with.
+        // This error is permanent: failing on it would keep a broker that cannot start from ever getting a working
+        // template.
         Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
         Err(source) => Err(ReconcileError::Read { what: format!("Node {name}"), source }),
     }
 }
 
-/// Whether a volume of the cluster with this uid lies on a machine, or cannot be read and so may. Where a volume lies does not
-/// change: it is read until that is known, and then no more.
+/// Whether any volume of cluster `uid` is machine-local, or is unreadable and so might be. That property never changes,
+/// so a volume is read only until it is known.
 pub(crate) async fn may_lie_on_machines(
     context: &Context,
     uid: &str,
@@ -143,7 +143,7 @@ pub(crate) async fn may_lie_on_machines(
     !all_stay
 }
 
-/// A volume, where it can be read. Whoever makes a claim may write anything for its name.
+/// Reads a volume, if possible. The name is untrusted: a claim's author can write anything there.
 async fn read_volume(context: &Context, volume: &str) -> Option<PersistentVolume> {
     if !names::is_plain(volume) {
         return None;
@@ -151,13 +151,13 @@ async fn read_volume(context: &Context, volume: &str) -> Option<PersistentVolume
     Api::<PersistentVolume>::all(context.client.clone()).get_opt(volume).await.ok()?
 }
 
-/// The machines that a volume lies on, where none of them is there any more.
+/// Returns the machines that a local volume is bound to, if none of them exists any more.
 async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
     let hosts = machines::hosts(&read_volume(context, volume).await?);
     if hosts.is_empty() {
         return None;
     }
-    // Not in pages: one of them may be empty though more follow.
+    // No pagination: a page may be empty even though more follow.
     let selected = ListParams::default().labels(&format!("{HOST_NAME} in ({})", hosts.join(",")));
     let left = Api::<Node>::all(context.client.clone()).list_metadata(&selected).await.ok()?;
     left.items.is_empty().then_some(hosts)

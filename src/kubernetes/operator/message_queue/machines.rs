@@ -12,23 +12,24 @@ use crate::{
     names,
 };
 
-/// By this taint an administrator says that a machine is off, and that its volumes may go elsewhere.
+/// The taint with which an administrator declares that a machine is off and its volumes may move.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-/// The taints by which autoscalers, which do not cordon a machine, say that they empty it.
+/// The taints that signal a drain by autoscalers, which do not cordon the machine.
 const DRAINED_BY: [&str; 3] = ["ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"];
 
-/// The name by which volumes that lie on a machine are bound to it.
+/// The label that binds a local volume to its machine.
 pub(crate) const HOST_NAME: &str = "kubernetes.io/hostname";
 
-/// How the keys end that name one machine: of labels, as `topology.topolvm.io/node` and `openebs.io/nodename`, and of the field.
+/// The last segments of keys that identify one machine: labels such as `topology.topolvm.io/node` and
+/// `openebs.io/nodename`, and the name field.
 const OF_ONE_MACHINE: [&str; 5] = ["hostname", "node", "nodename", "nodeid", "metadata.name"];
 
-/// How long a pod waits for a machine that is gone before its volume is given up: one that is made anew under its old name
-/// has its disk still.
+/// How long a pod waits for a missing machine before its volume is given up. A machine recreated under its old name
+/// still has its disk.
 const GIVEN_UP_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
-/// The machine of a broker that is not as it should be.
+/// A broker's machine that is unhealthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Machine {
     pub(crate) name: String,
@@ -40,11 +41,11 @@ pub(crate) struct Machine {
 pub(crate) enum MachineState {
     /// It answers.
     Answers,
-    /// It has not been heard of since.
+    /// It has been unreachable since this time.
     Silent(Option<Timestamp>),
     /// It does not answer, and an administrator says that it is off.
     OutOfService,
-    /// There is none of that name any more.
+    /// No machine of that name exists any more.
     Gone,
 }
 
@@ -63,7 +64,7 @@ pub(crate) fn state(node: Option<&Node>) -> MachineState {
     MachineState::Silent(ready.and_then(|ready| ready.last_transition_time.as_ref()).map(|time| time.0))
 }
 
-/// Whether somebody may be emptying a machine. Nothing tells that of one that is only cordoned.
+/// Whether a machine may be draining. A drain cannot be told apart from a mere cordon.
 pub(super) fn may_be_drained(node: &Node) -> bool {
     let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true))
@@ -71,13 +72,14 @@ pub(super) fn may_be_drained(node: &Node) -> bool {
         || taints.any(|taint| DRAINED_BY.contains(&taint.key.as_str()))
 }
 
-/// Whether the machine of a broker may take along what the others cannot fill it with again. An old view does not tell.
+/// Whether losing a broker's machine could lose data that the others cannot replicate back. A stale view cannot rule
+/// that out.
 pub(super) fn may_take_data_along(observed: &Observed, ordinal: u32) -> bool {
     observed.volumes_on_machines
         && observed.current_view().is_none_or(|view| !majority::lost_without(view, &[ordinal]).is_empty())
 }
 
-/// The machines that a volume can be reached from, where it lies on machines.
+/// Returns the machines that can reach a volume, if it is machine-local.
 pub(crate) fn hosts(volume: &PersistentVolume) -> Vec<String> {
     let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
     let Some(affinity) = affinity else { return Vec::new() };
@@ -93,8 +95,8 @@ pub(crate) fn hosts(volume: &PersistentVolume) -> Vec<String> {
     hosts
 }
 
-/// Whether a volume seems to lie on machines, by whatever it is bound to them. That is enough to hold up a drain, and not to give
-/// it up.
+/// Whether a volume appears to be machine-local, whichever key binds it. That is enough to block a drain, but not to
+/// give up the volume.
 pub(super) fn lies_on_machines(volume: &PersistentVolume) -> bool {
     let names_machine = |one: &NodeSelectorRequirement| {
         one.operator == "In" && one.key.rsplit('/').next().is_some_and(|end| OF_ONE_MACHINE.contains(&end))
@@ -105,7 +107,7 @@ pub(super) fn lies_on_machines(volume: &PersistentVolume) -> bool {
     affinity.is_some_and(|affinity| affinity.node_selector_terms.iter().all(is_of_machine))
 }
 
-/// Since when a pod waits for a machine that takes it.
+/// Returns the time since which a pod has been unschedulable.
 pub(crate) fn unplaced_since(pod: &Pod) -> Option<Timestamp> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let placed =
@@ -113,13 +115,13 @@ pub(crate) fn unplaced_since(pod: &Pod) -> Option<Timestamp> {
     placed.last_transition_time.as_ref().map(|time| time.0)
 }
 
-/// Whether a broker is away with its machine, whatever its pod is made of.
+/// Whether a broker is down because of its machine, regardless of its pod template.
 pub(crate) fn is_away(observed: &Observed, ordinal: u32) -> bool {
     observed.machines.contains_key(&ordinal) || observed.lost_volumes.contains_key(&ordinal)
 }
 
-/// A pod that is to stop, and whose machine is dead: it can be removed without waiting. One that nobody has asked to stop is
-/// left to Kubernetes, which waits whether the machine comes back under its name.
+/// Returns a terminating pod whose machine is dead, and which can therefore be force-deleted. A pod that is not
+/// terminating is left to Kubernetes, which waits to see if the machine returns under its name.
 pub(crate) fn forced(observed: &Observed) -> Option<(u32, &Machine)> {
     let is_dead = |machine: &Machine| matches!(machine.state, MachineState::Gone | MachineState::OutOfService);
     #[cfg(test)]
@@ -129,23 +131,23 @@ pub(crate) fn forced(observed: &Observed) -> Option<(u32, &Machine)> {
     machines.find(|(ordinal, machine)| is_dead(machine) && stops(ordinal)).map(|(ordinal, machine)| (*ordinal, machine))
 }
 
-/// What is to be done about a volume that went with its machine.
+/// What to do about a volume that was lost with its machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LostVolume {
-    /// The broker can do without it: it comes in anew, and is filled.
+    /// The broker can do without it: it rejoins empty and catches up.
     GiveUp(u32),
     /// It stays for now.
     Wait {
         ordinal: u32,
         /// Why, as part of a sentence.
         why: String,
-        /// Only a person can go on.
+        /// A person must intervene.
         stalls: bool,
     },
 }
 
-/// What is to be done about the first volume that went with its machine. Others that went as well are no help to anybody, and
-/// are not waited for: their turn comes when this one's broker is filled again.
+/// Decides about the first volume that was lost with its machine. Other lost volumes cannot help and are not waited
+/// for; their turn comes once this broker has caught up.
 pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<LostVolume> {
     #[cfg(test)]
     if crate::model::Flaw::KeepLostVolumes.is_set() {
@@ -167,7 +169,8 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     if !absent.is_empty() {
         return wait(format!("it is not given up before {} serves", absent.join(", ")), false);
     }
-    // An old view may lack this broker, or the shards that need it. One beyond `replicas` gives it where no other one tells.
+    // A stale view may lack this broker, or the shards that need it. A broker beyond `replicas` supplies such a view if
+    // no other answers.
     let view = observed.current_view();
     let Some(view) = view.filter(|view| view.catalogue_leader.is_some()) else {
         return wait("it is not given up before brokers say how the shards are".to_owned(), false);
@@ -200,13 +203,14 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     }
 }
 
-/// How a person gives up the volume of a broker. No machine has its pod, so this stops none, whether or not a new one can start.
+/// The command with which a person gives up a broker's volume. Its pod is unscheduled, so this stops no broker, whether
+/// or not a new pod can start.
 pub(super) fn command_to_give_up(cluster: &Cluster, ordinal: u32) -> String {
     let (claim, pod) = (names::claim(&cluster.name, ordinal), names::pod(&cluster.name, ordinal));
     format!("kubectl delete pvc/{claim} pod/{pod} --namespace {}", cluster.namespace)
 }
 
-/// What there is to say of a broker's machine.
+/// Returns the problem with a broker's machine, if any.
 pub(crate) fn trouble(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<Trouble> {
     let name = names::pod(&cluster.name, ordinal);
     if let Some(lost) = observed.lost_volumes.get(&ordinal) {
@@ -234,11 +238,11 @@ pub(crate) fn trouble(cluster: &Cluster, observed: &Observed, ordinal: u32) -> O
     })
 }
 
-/// A volume that lay on machines of which none is left.
+/// A local volume whose machines are all gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OnLostMachine {
     pub(crate) hosts: Vec<String>,
-    /// Since when its pod waits for one of them.
+    /// When its pod began to wait for one of them.
     pub(crate) waiting_since: Timestamp,
 }
 

@@ -1,10 +1,11 @@
-//! What the others can do without: the one rule by which the operator takes a broker away that does not say itself whether it
-//! may go, or gives up its volume. It asks what brokers say at this moment, and takes nothing for well that nobody says. Pure.
+//! Which brokers the cluster can do without. This is the only rule by which the operator removes a broker that cannot
+//! itself confirm that it is safe, or gives up its volume. It uses the brokers' current reports, and never assumes that
+//! something unreported is healthy. Pure.
 
 use ferrymq_admin_api::{ClusterStatus, ShardView};
 
-/// The shards of which no majority is in sync and within reach while these brokers are away, or of which nobody says how they
-/// are.
+/// Returns the shards that have no in-sync, reachable majority without the brokers in `away`, or whose state is
+/// unknown.
 pub(crate) fn lost_without<'a>(view: &'a ClusterStatus, away: &[u32]) -> Vec<&'a ShardView> {
     let mut gone = Vec::new();
     let mut within_reach = Vec::new();
@@ -25,7 +26,7 @@ pub(crate) fn lost_without<'a>(view: &'a ClusterStatus, away: &[u32]) -> Vec<&'a
     view.shards.iter().filter(is_lost).collect()
 }
 
-/// Whether a shard has no majority without these nodes, however well all others are.
+/// Whether a shard has no majority without `nodes`, even if all others are healthy.
 pub(crate) fn rests_on(shard: &ShardView, nodes: &[u64]) -> bool {
     shard.sides().iter().any(|voters| {
         voters.iter().any(|voter| nodes.contains(voter))
@@ -33,19 +34,19 @@ pub(crate) fn rests_on(shard: &ShardView, nodes: &[u64]) -> bool {
     })
 }
 
-/// Whether the catalogue [is led](ClusterStatus::is_led). Else the view may be of the past: a leader that is cut off
-/// names itself still.
+/// Whether the catalogue [is led](ClusterStatus::is_led). Otherwise the view may be stale: a partitioned leader still
+/// reports itself as leader.
 pub(crate) fn is_catalogue_led(view: &ClusterStatus) -> bool {
     view.catalogue_leader.is_some() && view.shards.iter().filter(|shard| shard.id == 0).all(|shard| view.is_led(shard))
 }
 
-/// How many mirrors of a shard may go before it has no majority, where these are there.
+/// How many of its available mirrors (`is_there`) a shard can lose and still have a majority.
 pub(crate) fn spare(shard: &ShardView, is_there: impl Fn(u64) -> bool) -> u64 {
     let sides = shard.sides().iter().map(|voters| beyond_majority(voters, &is_there).unwrap_or_default());
     sides.min().unwrap_or_default()
 }
 
-/// How many of these voters are there beyond a majority; none where there is no majority.
+/// How many of `voters` are available beyond a majority; `None` if there is no majority.
 fn beyond_majority(voters: &[u64], is_there: impl Fn(u64) -> bool) -> Option<u64> {
     let there = voters.iter().filter(|voter| is_there(**voter)).count() as u64;
     there.checked_sub(voters.len() as u64 / 2 + 1)

@@ -98,22 +98,22 @@ use crate::{
     objects::{Kind, Object},
 };
 
-/// How often a healthy cluster is looked at: what its brokers know of each other, no watch tells.
+/// The reconcile interval of a healthy cluster. No watch reports what its brokers know about each other.
 const SLOW: Duration = Duration::from_secs(10);
 
-/// How often one is looked at that is on its way to something.
+/// The reconcile interval while a change is in progress.
 const QUICK: Duration = Duration::from_millis(700);
 
-/// How soon one is looked at that is to be read anew before anything more is done.
+/// The delay if the cluster must be read again before the next action.
 const AT_ONCE: Duration = Duration::from_millis(50);
 
-/// How often one is looked at that is paused and has no broker: a watch tells when that is over.
+/// The interval for a paused cluster without brokers. A watch reports when that changes.
 const UNTOUCHED: Duration = Duration::from_secs(300);
 
-/// From which failure in a row on what passes by itself is told.
+/// The number of consecutive failures after which a transient error is reported.
 const TOLD_FROM: u32 = 3;
 
-/// How often one is looked at that has not got anywhere for a while.
+/// The interval for a cluster that has made no progress for a while.
 const STEADY: Duration = Duration::from_secs(4);
 
 /// Brings one `MessageQueue` a step closer to its spec. Idempotent: may be stopped at any line and run again.
@@ -132,14 +132,14 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
     let Some(resource) = living else {
         context.snapshots.forget(&key);
         context.backoff.went_on(&uid(&resource));
-        // What it owns goes with it; volumes by their own policy, which `let_go` sees to.
+        // Owned objects are deleted with it. Volumes follow their own policy, which `let_go` applies.
         return Ok(Action::await_change());
     };
     let Checked { cluster, withheld } = match validate::check(resource, &observed) {
         Ok(checked) => checked,
         Err(obstacle) => return refuse(resource, &obstacle, &observed, &context).await,
     };
-    // Pods use what has these names, whoever's it is. Of all else clients are told nothing that is somebody else's.
+    // Pods use the objects of these names, whoever owns them. Other foreign objects are never advertised to clients.
     observed.objects.retain(|object, _| object.0.carries_pods() || !withheld.contains_key(object));
     done.setback = done.setback.take().or_else(|| withheld.values().next().map(Obstacle::trouble));
     let mut plan = plan::next(resource, &cluster, &observed, &context.settings, Timestamp::now());
@@ -151,7 +151,7 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
             plan.scale.step = Step::Retemplate;
         }
         if observed.is_kept && plan.takes_away(&objects, &observed) {
-            // A watch may be late in telling what speaks against it, such as that somebody has deleted a claim.
+            // A watch may be late in reporting a reason not to, such as a deleted claim.
             context.snapshots.forget(&key);
             return Ok(Action::requeue(AT_ONCE));
         }
@@ -159,7 +159,7 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
             Ok(written) if !written.is_empty() => {
                 tell_renewals(resource, &cluster, &plan, &context).await;
                 tell_made(resource, &observed, &written, &context).await;
-                // What was just written is looked at anew before anything is built on it.
+                // Read back what was just written before building on it.
                 context.snapshots.forget(&key);
                 let status = status::of(resource, &cluster, &observed, &plan, &done);
                 publish(resource, status, &context).await?;
@@ -167,7 +167,7 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
             }
             Ok(_) => {}
             Err(error) => {
-                // What was read may be what the write failed for, and a watch may be late in telling so.
+                // Stale reads may have caused the failure, and a watch may be late in reporting the change.
                 context.snapshots.forget(&key);
                 done.setback = to_be_told(resource, &error, &context).or(done.setback);
                 publish(resource, status::of(resource, &cluster, &observed, &plan, &done), &context).await?;
@@ -185,15 +185,15 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
     Ok(Action::requeue(next))
 }
 
-/// Tells who watches the resource which certificates were just made anew.
+/// Emits an event for each certificate that was just renewed.
 async fn tell_renewals(resource: &MessageQueue, cluster: &Cluster, plan: &Plan, context: &Context) {
     for note in plan.certificates.renewed(cluster) {
         context.tell(resource, EventType::Normal, "CertificateRenewed", "Renew", note).await;
     }
 }
 
-/// Writes what differs, or, where nothing does, acts. Returns what was written. Where that does not go on, brokers that run are
-/// looked after all the same.
+/// Writes the objects that differ or, if none does, takes the planned action. Returns what was written. If writing
+/// fails, running brokers are still maintained.
 async fn write_and_act(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -203,7 +203,7 @@ async fn write_and_act(
     context: &Context,
     done: &mut Done,
 ) -> Result<Vec<Written>, ReconcileError> {
-    // First, and whatever becomes of the writes: a listener that is to be exposed no more waits for nothing.
+    // Do this first, whatever happens to the writes: withdrawing a listener's exposure must not wait.
     done.setback = surplus::remove(Kind::Service, resource, observed, objects, context).await.or(done.setback.take());
     let awaited = widening::awaited(&plan.listeners, objects, observed);
     let written = match apply::write(cluster, objects, &awaited, observed, context, &mut done.setback).await {
@@ -214,7 +214,7 @@ async fn write_and_act(
         }
     };
     if written.is_empty() {
-        // Without a policy everybody comes in by a Service that was to let fewer in.
+        // Without a policy, everybody could connect through a Service that has yet to be restricted.
         let policy_stays = cluster.network_policy.is_none()
             && widening::lagging(widening::Opening::ToEverybody, objects, observed).next().is_some();
         if !policy_stays {
@@ -226,7 +226,7 @@ async fn write_and_act(
     Ok(written)
 }
 
-/// Tells of what a cluster that runs did not have any more.
+/// Emits events for objects that were missing from a running cluster.
 async fn tell_made(resource: &MessageQueue, observed: &Observed, written: &[Written], context: &Context) {
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     if !formation.is_some_and(|formation| formation.complete) {
@@ -236,8 +236,8 @@ async fn tell_made(resource: &MessageQueue, observed: &Observed, written: &[Writ
         let note = format!("{title} was not there, and is made");
         context.tell(resource, EventType::Normal, "ObjectMade", "Heal", note).await;
     }
-    // Who takes the token out may want another one. None is made for that: it may as well be a mishap, and brokers would not
-    // answer the operator until all of them are restarted.
+    // Whoever removes the token may want a new one. None is generated: it may equally be an accident, and brokers would
+    // not answer the operator until all are restarted.
     let name = names::token_secret(&resource.name_any());
     let had_token = observed.secret(&name).is_some_and(|secret| secret_text(&secret, names::TOKEN_FILE).is_some());
     let title = format!("{} {name}", Kind::Secret.as_str());
@@ -260,7 +260,7 @@ fn is_left_alone(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.paused && observed.stateful_set.is_none() && observed.pods.is_empty()
 }
 
-/// When to look again, if no watch says so before.
+/// Returns when to reconcile again, unless a watch triggers it sooner.
 fn look_again(resource: &MessageQueue, status: &MessageQueueStatus, plan: &Plan, done: &Done) -> Duration {
     if done.formation.is_some() || done.virtual_hosts == virtual_hosts::Outcome::RecordFirst {
         return AT_ONCE;
@@ -281,12 +281,12 @@ fn look_again(resource: &MessageQueue, status: &MessageQueueStatus, plan: &Plan,
         || done.restarted.is_some()
         || done.restart_waits.is_some()
         || !matches!(plan.restart, Restart::None | Restart::Hold);
-    // A restart may wait for long though all is well, such as for a budget that somebody else has made.
+    // A restart may wait a long time in a healthy cluster, for example for somebody else's budget.
     let waits = done.restart_waits.is_some() && !scaling && !growing;
     if holds(ConditionType::Ready) && !waits {
         return if restarting { QUICK } else { SLOW };
     }
-    // What does not get on is looked at more seldom, also in the midst of restarts: a bad image may stay for a weekend.
+    // Back off when there is no progress, even during restarts: a bad image may stay for a weekend.
     let since = status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str());
     let since = since.map(|condition| condition.last_transition_time.0);
     let since = since.or_else(|| resource.creation_timestamp().map(|time| time.0));
@@ -298,7 +298,7 @@ fn look_again(resource: &MessageQueue, status: &MessageQueueStatus, plan: &Plan,
     }
 }
 
-/// Writes the status where it says something new, and tells who watches the resource of a new reason.
+/// Writes the status if it changed, and emits an event for a new reason.
 async fn publish(resource: &MessageQueue, new: MessageQueueStatus, context: &Context) -> Result<(), ReconcileError> {
     let old = resource.status.clone().unwrap_or_default();
     if old == new {
@@ -357,13 +357,14 @@ async fn refuse(
     Ok(Action::requeue(SLOW))
 }
 
-/// What of an error goes into the status: what asks for a person at once, what passes by itself when it has not for a while.
+/// Returns what the status should say about an error: at once if it needs a person, and after a while if it is
+/// transient but persists.
 fn to_be_told(resource: &MessageQueue, error: &ReconcileError, context: &Context) -> Option<Trouble> {
     let before = context.backoff.failures(&uid(resource)).map_or(0, |(failures, _)| failures);
     setback::of(error).filter(|setback| setback.stalls || before + 1 >= TOLD_FROM)
 }
 
-/// What there is of the cluster could not be read: what was known of it stays.
+/// Handles a failure to read the cluster. The status keeps the last known state.
 async fn not_read(resource: &MessageQueue, error: ReconcileError, context: &Context) -> ReconcileError {
     if let Some(setback) = to_be_told(resource, &error, context) {
         let status = status::of_setback(resource, &setback);

@@ -1,6 +1,7 @@
-//! A StatefulSet whose volumes have all outgrown its template of claims is made anew, so that a broker's next volume begins as
-//! large as the others. Nobody has asked for that, and the cluster is well: so it is done only at rest, and only where dry runs
-//! show that all of it is taken and restarts no broker. See docs/decisions/0050-pods-between-statefulsets.md.
+//! Recreates a StatefulSet whose volumes have all outgrown its claim template, so that a broker's next volume starts as
+//! large as the others. Nobody requested this and the cluster is healthy, so it happens only in steady state, and only
+//! if dry runs show that every write is accepted and no broker restarts. See
+//! docs/decisions/0050-pods-between-statefulsets.md.
 
 use std::time::Duration;
 
@@ -30,14 +31,15 @@ use crate::{
     names::{self, FIELD_MANAGER},
 };
 
-/// How soon dry runs that failed are made again, at first.
+/// The initial backoff for retrying failed dry runs.
 const TRIED_AGAIN: Duration = Duration::from_secs(5);
 
-/// After how many more failures, a minute apart, it is told again: Kubernetes keeps an event for an hour, and nothing else says it.
+/// The event is repeated after this many further failures, a minute apart. Kubernetes keeps an event for an hour, and
+/// nothing else reports the problem.
 const TOLD_EVERY: u32 = 30;
 
-/// Whether the StatefulSet is to be made anew now. What speaks against it is told by an event, and not by `Stalled`: all that the
-/// spec asks for is there.
+/// Whether to recreate the StatefulSet now. Obstacles are reported by an event rather than `Stalled`, because the spec
+/// is fully met.
 pub(super) async fn is_to_be_renewed(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -68,8 +70,8 @@ pub(super) async fn is_to_be_renewed(
     false
 }
 
-/// Whether all volumes have a size that the template has not. Until then that size may be one that the storage does not have, or
-/// that is put back.
+/// Whether all volumes have reached a larger size than the template's. Until then, the storage may not provide that
+/// size, or the size may be reverted.
 fn is_outgrown(cluster: &Cluster, observed: &Observed) -> bool {
     let size = volumes::wanted(cluster, observed);
     volumes::template(observed).and_then(volumes::requested).is_some_and(|template| template < size.bytes)
@@ -77,7 +79,7 @@ fn is_outgrown(cluster: &Cluster, observed: &Observed) -> bool {
         && volumes::growing(&size, observed).is_empty()
 }
 
-/// Whether no pod is missing or about to go, and the StatefulSet knows nothing that the next one would not.
+/// Whether no pod is missing or terminating, and the StatefulSet holds no state that its successor would lack.
 fn is_at_rest(cluster: &Cluster, observed: &Observed, plan: &Plan) -> bool {
     let set = observed.stateful_set.as_ref().filter(|set| set.metadata.deletion_timestamp.is_none());
     let is_nothing_planned = matches!(plan.forming, Forming::Done)
@@ -95,12 +97,12 @@ fn is_at_rest(cluster: &Cluster, observed: &Observed, plan: &Plan) -> bool {
         && observed.current_view().is_some_and(|view| view.shards.iter().all(|shard| shard.healthy))
 }
 
-/// Tries each write that it takes, and changes nothing. Returns why one would not do.
+/// Dry-runs each required write. Returns why one would not work.
 async fn dry_runs(cluster: &Cluster, observed: &Observed, plan: &Plan, context: &Context) -> Result<(), String> {
     let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &cluster.namespace);
     let name = names::stateful_set(&cluster.name);
     let next = admitted_next(cluster, plan, context).await.map_err(|error| chain(&error))?;
-    // What was observed does not show what admission did to it.
+    // The observed copy hides admission's changes.
     let there = sets.get(&name).await.map_err(|error| chain(&error))?;
     if let Some(why) = unfit(&next, &there, volumes::wanted(cluster, observed).bytes) {
         return Err(why.to_owned());
@@ -112,14 +114,14 @@ async fn dry_runs(cluster: &Cluster, observed: &Observed, plan: &Plan, context: 
     Ok(())
 }
 
-/// What admission would make of the next StatefulSet, whatever it is made for. Nothing is changed.
+/// Dry-runs the creation of the next StatefulSet, whatever its purpose, and returns it as admitted.
 pub(super) async fn admitted_next(
     cluster: &Cluster,
     plan: &Plan,
     context: &Context,
 ) -> Result<StatefulSet, kube::Error> {
     let mut next = build::stateful_set(cluster, &Plan { kept_claims: None, ..plan.clone() });
-    // Under its own name the answer would be only that it is there already.
+    // Under its own name, the only response would be that it already exists.
     next.metadata.generate_name = next.metadata.name.take();
     let making = PostParams { dry_run: true, field_manager: Some(FIELD_MANAGER.to_owned()) };
     let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &cluster.namespace);
@@ -131,13 +133,13 @@ pub(super) fn claim_size(set: &StatefulSet) -> Option<u64> {
     volumes::requested(set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?)
 }
 
-/// Why the next StatefulSet, as admission has made it, is not to take the place of the one that is there.
+/// Why the next StatefulSet, as admitted, must not replace the existing one.
 fn unfit(next: &StatefulSet, there: &StatefulSet, bytes: u64) -> Option<&'static str> {
     let spec = next.spec.as_ref();
     if spec.map(|spec| &spec.template) != there.spec.as_ref().map(|spec| &spec.template) {
         return Some("the next one would have other pods, and brokers would be restarted for that");
     }
-    // It would be made anew for ever.
+    // It would be recreated endlessly.
     claim_size(next).is_none_or(|size| size < bytes).then_some("a policy would give the next one smaller claims too")
 }
 

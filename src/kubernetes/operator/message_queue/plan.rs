@@ -32,63 +32,64 @@ use crate::{
     settings::Settings,
 };
 
-/// How long brokers may be away before what was begun counts as stopped.
+/// How long brokers may be down before a change in progress counts as stuck.
 pub(super) const COMES_BACK_WITHIN: SignedDuration = SignedDuration::from_mins(10);
 
 /// What may happen now.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Plan {
-    /// How many pods there are to be, and what comes next about that.
+    /// The desired number of pods, and the next scaling step.
     pub(crate) scale: Scale,
     /// The image of new pods.
     pub(crate) image: String,
-    /// The one that pods were last made of while the spec named none, with this plan carried out.
+    /// The last image that pods used while the spec named none, once this plan is carried out.
     pub(crate) unnamed_image: Option<String>,
-    /// When it is pulled.
+    /// The image pull policy.
     pub(crate) pull_policy: Option<String>,
-    /// What pods are made of now, where that is to stay.
+    /// The current pod recipe, if it is kept.
     pub(crate) kept: Option<Recipe>,
-    /// What of that no broker has served with yet.
+    /// The trial of a recipe that no broker has served with yet.
     pub(crate) trial: Option<Trial>,
-    /// What the ConfigMap has for brokers of earlier versions.
+    /// The configuration file in the ConfigMap, for brokers of earlier versions.
     pub(crate) shared: Option<String>,
-    /// The listeners that clients are led to.
+    /// The listeners that clients are routed to.
     pub(crate) listeners: Vec<ListenerPort>,
-    /// The claims' templates as they are; they can never change.
+    /// The existing claim templates, which are immutable.
     pub(crate) kept_claims: Option<Vec<PersistentVolumeClaim>>,
-    /// How big the volumes of new ones are.
+    /// The volume size for new claim templates.
     pub(crate) volume_size: String,
-    /// Larger ones are to be replaced.
+    /// Larger volumes must be replaced.
     pub(crate) shrinks: bool,
-    /// The restarts that are to come.
+    /// The pending restarts.
     pub(crate) update: Option<Update>,
     /// Brokers were away for longer than a restart takes.
     pub(crate) overdue: bool,
     /// Whether the cluster is to be formed.
     pub(crate) forming: Forming,
-    /// What forming waits for is larger volumes.
+    /// Forming is waiting for larger volumes.
     pub(crate) awaits_room: bool,
     /// Which broker may be restarted.
     pub(crate) restart: Restart,
-    /// Which certificates are made, and how they all are.
+    /// Which certificates to generate, and the condition of all of them.
     pub(crate) certificates: Certificates,
-    /// The operator's namespace, where it runs in the Kubernetes cluster.
+    /// The operator's namespace, if it runs in the Kubernetes cluster.
     pub(crate) operator_namespace: Option<String>,
-    /// What is to be done about a volume that went with its machine.
+    /// What to do about a volume that was lost with its machine.
     pub(crate) lost_volume: Option<LostVolume>,
 }
 
 impl Plan {
-    /// The cluster as clients are to find it now: with the listeners that they are led to.
+    /// Returns the cluster as clients should see it now, with the listeners that they are routed to.
     pub(crate) fn as_led_to(&self, cluster: &Cluster) -> Cluster {
         let mut led_to = cluster.clone();
         led_to.listeners.clone_from(&self.listeners);
         led_to
     }
 
-    /// Whether carrying it out, with these objects, may take away a broker, a pod, a volume or another object of the cluster.
+    /// Whether carrying out the plan with the `planned` objects may remove a broker, a pod, a volume or another object
+    /// of the cluster.
     pub(crate) fn takes_away(&self, planned: &[Object], observed: &Observed) -> bool {
-        // Every field and variant is named, so that who adds one has to say whether it takes something away.
+        // Every field and variant is listed, so that whoever adds one must decide whether it removes something.
         let Self {
             scale: Scale { replicas, step },
             restart,
@@ -148,14 +149,14 @@ pub(crate) fn next(
         .collect();
     let recorded = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     let approved = resource.annotations().get(APPROVED_ANNOTATION).map(String::as_str);
-    // Where no broker ever ran, what was decided before is worth nothing.
+    // If no broker ever ran, the previous recipe is irrelevant.
     let runs = live.is_some() || !observed.pods.is_empty() || recorded.is_some_and(|recorded| recorded.complete);
     let before = Recipe::read(cluster, observed).filter(|_| runs);
     let listeners = recipe::listeners(cluster, before.as_ref(), observed);
     let overdue = is_overdue(resource, now) && !stopping::was_only_refused(resource);
     // Before there is a cluster no broker has served with anything.
     let formed = recorded.is_some_and(|recorded| recorded.complete);
-    // One time for what is held and for what is said of it.
+    // Use the same time for holding back restarts and for reporting on it.
     let clock = SystemTime::now();
     let certificates = certificates::next(cluster, observed, clock);
     let awaits_certificate = formed
@@ -189,7 +190,8 @@ pub(crate) fn next(
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
         (restart, _) => restart,
     };
-    // After the trial, which goes by who is to be replaced: the pod that is missing may be refused as it was.
+    // This comes after the trial, which depends on the broker to replace: the missing pod may be refused with the old
+    // template.
     let restart = match restart {
         Restart::Replace(ordinal) | Restart::Ask(ordinal) => {
             match batches::holds_restart(cluster, observed, ordinal, now) {
@@ -208,23 +210,23 @@ pub(crate) fn next(
         (forming, _) => forming,
     };
     let forming = set_aside::heed(cluster, recorded, &answers, forming);
-    // What was begun goes on. Volumes grow meanwhile, as while forming waits for anything else.
+    // Forming that has started continues. Volumes grow meanwhile, as they do whenever forming waits.
     let (forming, awaits_room) = match (forming, volumes::no_room_to_form(cluster, observed)) {
-        // Its size and its mirrors would be ones that nobody asked for.
+        // The cluster would get a size and mirror count that nobody asked for.
         (Forming::Record(_), _) if stopping::is_asked_for(cluster, observed) => {
             (Forming::Wait("no cluster is formed, as replicas is 0".to_owned()), false)
         }
         (Forming::Record(_), Some(why)) if recorded.is_none() => (Forming::Wait(why), true),
         (forming, _) => (forming, false),
     };
-    // Until there is a cluster, nothing else tells what a restart waits for.
+    // Until there is a cluster, nothing else reports what a restart is waiting for.
     let forming = match (forming, being_filled) {
         (Forming::Wait(why), Some(filled)) => Forming::Wait(format!("{why}; {filled}")),
         (forming, _) => forming,
     };
     let size = volumes::wanted(cluster, observed);
     let mut scale = scale::decide(cluster, observed);
-    // One that is emptied for a smaller volume gets a new pod too.
+    // A broker that is drained for a smaller volume also gets a new pod.
     if let Some(why) = no_start
         && matches!(scale.step, Step::Tell { ordinal, draining: true } if ordinal < cluster.replicas)
     {
@@ -260,32 +262,32 @@ pub(crate) fn next(
 
 /// What is decided about pods.
 struct Pods {
-    /// The image of those that are made of something else than now.
+    /// The image for pods with a new recipe.
     image: String,
-    /// What they are made of now, where that is to stay.
+    /// The current recipe, if it is kept.
     kept: Option<Recipe>,
-    /// The restarts that are to come.
+    /// The pending restarts.
     update: Option<Update>,
 }
 
-/// What is asked for besides the spec, and when.
+/// The inputs other than the spec, and the current time.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
-    /// The image that the operator brings.
+    /// The operator's default broker image.
     brought: &'a str,
     /// The plan that somebody approved.
     approved: Option<&'a str>,
     /// Brokers were away for longer than a restart takes.
     overdue: bool,
-    /// Brokers have a certificate for clients, and the one that the spec asks for in its place cannot be used; or they
-    /// would get somebody else's.
+    /// Brokers have a client certificate and its replacement in the spec is unusable, or they would get a foreign one.
     awaits_certificate: bool,
-    /// The status says that shards are left to restore. Admission lets `restoreFrom` be put back just as long, which ends the wait.
+    /// The status shows shards left to restore. For exactly that long, admission allows adding `restoreFrom` back,
+    /// which ends the wait.
     was_restoring: bool,
     now: Timestamp,
 }
 
-/// What pods are to be made of, and the restarts that are to come.
+/// Decides the pod recipe and the pending restarts.
 fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: Asked<'_>) -> Pods {
     let Asked { brought, approved, overdue, awaits_certificate, was_restoring, now } = asked;
     let asked = cluster.pods.image.as_deref();
@@ -294,13 +296,13 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     };
     let mark = input(cluster);
     let running = before.image().unwrap_or(brought).to_owned();
-    // An image that the spec does not name is another one when somebody approves that, or in a window: and not because
-    // something else was changed.
+    // If the spec names no image, the image changes only on approval or in a window, not as a side effect of another
+    // change.
     let newer = Target { mark: &mark, image: brought, by_operator: true };
     let gate_of_newer = gate(cluster, newer, approved, now);
     let fails = does_not_run(observed, overdue, now);
-    // One that no broker has served with does not outlast the spec that named it; nor, where it fails, the operator that brought
-    // it. This operator's own goes on being tried.
+    // An image that no broker has served with is dropped with the spec that named it or, if it fails, with the operator
+    // version that supplied it. This operator's own image is still retried.
     let is_given_up = running != brought && (before.mark != mark || fails);
     let stays = unnamed_image::way_back(&before, is_given_up, observed).unwrap_or(&running);
     let image = asked.unwrap_or(if gate_of_newer == Gate::Open { brought } else { stays }).to_owned();
@@ -310,11 +312,11 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         Some(Update { id, image, by_operator: target.by_operator, brokers, gate })
     };
     let all = || observed.pods.keys().copied().collect();
-    // Trials, and the listeners that clients are led to, go by the record: no pod is to get ahead of it.
+    // Trials and client routing follow the record, so no pod may get ahead of it.
     let is_recorded = recipe::can_be_recorded(&cluster.name, &cluster.uid, observed);
     if before.mark == mark && running == image {
         let outdated = yet_to_restart(cluster, observed);
-        // What was begun goes on as what it was begun as.
+        // An update in progress continues with its original target.
         let begun = Target { by_operator: false, image: &running, mark: &mark };
         let update = if !outdated.is_empty() {
             let gate = if !is_recorded {
@@ -338,7 +340,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         Some(true) => Gate::Restore,
         _ if awaits_certificate => Gate::Certificate,
         _ if archive_claims::awaited(cluster, &before, observed).is_some() => Gate::Claim,
-        // What cannot start is not kept until a window opens.
+        // Do not wait for a window to replace a recipe that cannot start.
         _ if fails => Gate::Open,
         Some(false) => Gate::Restore,
         None => gate(cluster, target, approved, now),
@@ -347,8 +349,8 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     Pods { image, kept: (gate != Gate::Open).then_some(before), update }
 }
 
-/// Brokers that are not what they are to be. Until Kubernetes has seen the last change of the StatefulSet, those that were not
-/// before: else all would seem done for a moment.
+/// Returns the outdated brokers. Until Kubernetes has observed the StatefulSet's last change, returns those that were
+/// outdated before; otherwise the update would briefly look complete.
 fn yet_to_restart(cluster: &Cluster, observed: &Observed) -> Vec<u32> {
     let set = observed.stateful_set.as_ref();
     if restart::revision(set).is_some() {
@@ -359,19 +361,19 @@ fn yet_to_restart(cluster: &Cluster, observed: &Observed) -> Vec<u32> {
     begun.restarts.iter().filter_map(|pod| names::ordinal(&cluster.name, pod)).collect()
 }
 
-/// Whether what pods are made of now does not run: Kubernetes says so, or it has not got on for long.
+/// Whether the current pod template fails to run: Kubernetes says so, or there has been no progress for a long time.
 fn does_not_run(observed: &Observed, overdue: bool, now: Timestamp) -> bool {
     trouble::is_of_template(observed)
         || (overdue && (trouble::none_gets_on(observed, now) || trouble::is_long_refused(observed, now)))
 }
 
-/// Whether brokers have yet to restore something that the spec does not speak of any more, as they say, or said last;
-/// nothing where one serves, or the spec speaks of it.
+/// Whether brokers, by their current or last report, are still restoring a backup that the spec no longer names. `None`
+/// if a broker serves, or the spec still names it.
 fn restores(cluster: &Cluster, observed: &Observed, before: &Recipe, was_restoring: bool) -> Option<bool> {
     let configuration = before.configuration.as_ref().filter(|_| cluster.restore.is_none())?;
     serde_json::from_str::<Configuration>(configuration).ok()?.restore_from?;
     let answers = observed.brokers.values().flatten();
-    // None serves before all is there.
+    // No broker serves before everything is restored.
     if answers.clone().any(|node| node.phase == Phase::Serving) {
         return None;
     }
@@ -388,7 +390,7 @@ fn is_overdue(resource: &MessageQueue, now: Timestamp) -> bool {
     })
 }
 
-/// When the image of a cluster's pods is pulled; Kubernetes' own default where there is none.
+/// Returns the image pull policy of a cluster's pods. `None` means the Kubernetes default.
 pub(crate) fn pull_policy(cluster: &Cluster, settings: &Settings) -> Option<String> {
     match (&cluster.pods.pull_policy, &cluster.pods.image) {
         (Some(policy), _) => Some(policy.as_str().to_owned()),

@@ -1,8 +1,9 @@
-//! What the brokers' pods are made of, as it was decided last: beside the brokers' configuration in their ConfigMap, so that it
-//! is known whatever somebody does to the StatefulSet. A pod that is made anew is what it was, until something else is decided.
+//! The recipe records the last decided pod template. It is stored beside the brokers' configuration in their ConfigMap,
+//! so that it survives whatever happens to the StatefulSet. A recreated pod stays the same until a new recipe is
+//! decided.
 //!
-//! Who may write ConfigMaps may not be one who may make pods, and run them with any Secret of the namespace: nothing is believed
-//! there that was not written with the cluster's token.
+//! A user who may write ConfigMaps is not necessarily allowed to create pods, which can mount any Secret in the
+//! namespace. So a recipe is trusted only if it is signed with the cluster's token.
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use ferrymq_api::{Cluster, ListenerPort};
@@ -22,41 +23,41 @@ use crate::{
     plain,
 };
 
-/// The entry of the ConfigMap.
+/// The ConfigMap entry that holds the recipe.
 pub(crate) const RECIPE_FILE: &str = "pods.json";
 
-/// The entry that proves that the operator wrote the other one.
+/// The entry that proves that the operator wrote the recipe.
 pub(crate) const PROOF_FILE: &str = "pods.json.hmac";
 
 /// What pods are made of.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Recipe {
-    /// Which state of the resource's spec it was made from.
+    /// The fingerprint of the spec that it was built from.
     pub(crate) mark: String,
     /// The pods.
     pub(crate) template: PodTemplateSpec,
-    /// The file that brokers start with, where it is known.
+    /// The brokers' configuration file, if known.
     pub(crate) configuration: Option<String>,
-    /// What the ConfigMap has for brokers that read their file there.
+    /// The configuration file for brokers that read it from the ConfigMap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shared: Option<String>,
-    /// The listeners that clients are led to.
+    /// The listeners that clients are routed to.
     pub(crate) listeners: Vec<ListenerPort>,
-    /// What there was before, until a broker serves with this.
+    /// The previous recipe, kept until a broker serves with this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) served: Option<Served>,
-    /// The last refusal of a pod that was to be the first one of this.
+    /// The latest refusal to create this recipe's first pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) refused: Option<Refused>,
-    /// The image that pods were last made of while the spec named none.
+    /// The last image that pods used while the spec named none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unnamed_image: Option<String>,
 }
 
 impl Recipe {
-    /// What was decided last. Where somebody took that away or changed it, what is remembered of it; else what the StatefulSet
-    /// has. A record that cannot be written may be an old copy, and would stay one: what is remembered goes before it, and neither
-    /// counts where it does not know of what the StatefulSet has.
+    /// Returns the last decided recipe. If somebody deleted or changed the record, falls back to the remembered recipe,
+    /// then to the StatefulSet. An unwritable record may be a stale copy and would stay stale, so the remembered recipe
+    /// takes precedence over it, and neither counts unless it matches the StatefulSet.
     pub(crate) fn read(cluster: &Cluster, observed: &Observed) -> Option<Self> {
         let (kept, lost) = (Self::kept(&cluster.name, observed), observed.lost_recipe.clone());
         let live = Self::of_stateful_set(cluster, observed);
@@ -67,8 +68,8 @@ impl Recipe {
         lost.into_iter().chain(kept).find(|it| live.as_ref().is_none_or(|live| it.knows_of(live, tries))).or(live)
     }
 
-    /// What there was before this, where the spec asks for this no more and the StatefulSet has never got it. It may have been
-    /// refused: kept until the next change may begin, it would be refused until then, and nothing be done that comes after that.
+    /// Returns the previous recipe if the spec no longer asks for this one and it never reached the StatefulSet. It may
+    /// have been refused. Kept until the next change may begin, it would keep being refused and block all later steps.
     fn taken_back(&self, cluster: &Cluster, live: Option<&Self>, observed: &Observed) -> Option<Self> {
         let (Served { mark, template }, live) = (self.served.as_ref()?, live?);
         let is_unwritten = *mark == live.mark && image(template) == live.image() && !trial::is_under_way(observed);
@@ -82,14 +83,14 @@ impl Recipe {
         })
     }
 
-    /// Whether the other one is this; or, while one broker `tries` something, what there was before this.
+    /// Whether `other` matches this recipe or, during a trial (`tries`), the previous one.
     fn knows_of(&self, other: &Self, tries: bool) -> bool {
         let is_it = |mark: &str, template: &PodTemplateSpec| mark == other.mark && image(template) == other.image();
         is_it(&self.mark, &self.template)
             || (tries && self.served.as_ref().is_some_and(|it| is_it(&it.mark, &it.template)))
     }
 
-    /// What the ConfigMap has, where the operator wrote it.
+    /// Returns the recipe in the ConfigMap, if the operator wrote it.
     pub(crate) fn kept(cluster: &str, observed: &Observed) -> Option<Self> {
         let object = observed.objects.get(&(Kind::ConfigMap, names::config_map(cluster)))?;
         let entry = |name| object.data.get("data")?.get(name)?.as_str();
@@ -99,7 +100,7 @@ impl Recipe {
         plain::from_text(text)
     }
 
-    /// What can be told from the StatefulSet, which only those write who may make pods.
+    /// Derives a recipe from the StatefulSet, which only those who may create pods can write.
     fn of_stateful_set(cluster: &Cluster, observed: &Observed) -> Option<Self> {
         let set = observed.stateful_set.as_ref()?;
         let template = set.spec.as_ref()?.template.clone();
@@ -121,19 +122,19 @@ impl Recipe {
     }
 }
 
-/// Whether what is decided gets into the ConfigMap: one that is not the cluster's own is not written.
+/// Whether the recipe can be stored in the ConfigMap. One that the cluster does not own is never written.
 pub(crate) fn can_be_recorded(cluster: &str, uid: &str, observed: &Observed) -> bool {
     let there = observed.objects.get(&(Kind::ConfigMap, names::config_map(cluster)));
     there.is_none_or(|there| controller(there).is_some_and(|owner| owner.uid == uid))
 }
 
-/// What only those can write who know the cluster's token: HMAC-SHA-256, in hexadecimal digits.
+/// Signs `text` with the cluster's token: HMAC-SHA-256, in hexadecimal.
 pub(crate) fn proof(token: &str, text: &str) -> String {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, token.as_bytes()), text.as_bytes());
     tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The image of the brokers that are made of this.
+/// Returns the broker image in `template`.
 pub(crate) fn image(template: &PodTemplateSpec) -> Option<&str> {
     image_in(template.spec.as_ref()?)
 }
@@ -143,14 +144,14 @@ pub(crate) fn image_in(pod: &PodSpec) -> Option<&str> {
     pod.containers.iter().find(|container| container.name == "broker")?.image.as_deref()
 }
 
-/// The file that brokers start with which are made of this, where they carry it along. Those of earlier versions read it in the
+/// Returns the configuration file embedded in `template`, if any. Brokers of earlier versions read it from the
 /// ConfigMap.
 pub(crate) fn carried(template: &PodTemplateSpec) -> Option<&String> {
     template.metadata.as_ref()?.annotations.as_ref()?.get(CONFIG_ANNOTATION)
 }
 
-/// What the ConfigMap has for brokers that read their file there: what they started with, as long as there are any, or one may be
-/// made again.
+/// Returns the configuration file for brokers that read it from the ConfigMap: the one that they started with, while
+/// any of them exists or may be recreated.
 pub(crate) fn shared(before: Option<&Recipe>, trial: Option<&Trial>, observed: &Observed) -> Option<String> {
     let before = before?;
     let is_read = observed.pods.values().any(|pod| !pod.annotations().contains_key(CONFIG_ANNOTATION))
@@ -159,8 +160,8 @@ pub(crate) fn shared(before: Option<&Recipe>, trial: Option<&Trial>, observed: &
     file.clone().filter(|_| is_read)
 }
 
-/// The listeners of brokers that are made of this, by their ports. Whether TLS is spoken there says the Service that leads to
-/// them; who may come, the spec's listener of that name, or its first one.
+/// Derives listeners from the ports of `template`. The Service says whether they use TLS. Access rules come from the
+/// spec's listener of the same name, or else its first one.
 fn of_ports(cluster: &Cluster, template: &PodTemplateSpec, observed: &Observed) -> Vec<ListenerPort> {
     let service = observed.objects.get(&(Kind::Service, names::client_service(&cluster.name)));
     let led_to = service.and_then(|service| service.data.pointer("/spec/ports")?.as_array());
@@ -185,18 +186,18 @@ fn of_ports(cluster: &Cluster, template: &PodTemplateSpec, observed: &Observed) 
     ports.filter_map(listener).collect()
 }
 
-/// The listeners that clients are led to: those that brokers have, until these may be restarted; then those of the spec, and
-/// what was there before as long as a broker has it. Of two that are in each other's way the new one is there as soon as a
-/// broker that is ready has it.
+/// Returns the listeners that clients are routed to. Until brokers may be restarted, these are the ones that they run.
+/// After that, they are the spec's, plus old ones while any broker runs them. If two conflict, the new one wins as soon
+/// as a ready broker runs it.
 pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &Observed) -> Vec<ListenerPort> {
     let Some(before) = before else { return cluster.listeners.clone() };
     let running = observed.pods.values().filter_map(|pod| pod.annotations().get(CONFIG_ANNOTATION));
-    // What served before may be made again.
+    // Pods may be recreated from the previous recipe.
     let files: Vec<&String> = running.chain(before.served.as_ref().and_then(|it| carried(&it.template))).collect();
     let mut led = old_and_new(cluster, before, observed);
     let is_recorded = can_be_recorded(&cluster.name, &cluster.uid, observed);
     for listener in &mut led {
-        // Services and the NetworkPolicy go by the name of a port, whatever is spoken there.
+        // Services and the NetworkPolicy match ports by name, whatever the protocol.
         let is_plain = files.iter().any(|file| access::speaks_tls(file, &listener.name) == Some(false));
         if listener.tls && is_plain {
             let old = before.listeners.iter().find(|old| old.name == listener.name);
@@ -205,11 +206,11 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
                 None => listener.exposure = None,
             }
         }
-        // The spec may have let fewer in since the record was written.
+        // The spec may have narrowed access since the record was written.
         if !is_recorded {
             match cluster.listeners.iter().find(|asked| asked.name == listener.name) {
                 None => access::open_no_wider(cluster, listener, observed),
-                // Its Services are not held as they are: the same edit may close them to some.
+                // Its Services are not frozen, because the same edit may restrict them.
                 Some(asked) if asked.tls && (is_plain || !listener.tls) => access::let_no_more_in(listener, observed),
                 Some(_) => {}
             }
@@ -218,12 +219,12 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
     led
 }
 
-/// Which of the listeners of before and of the spec are led to.
+/// Selects which of the previous listeners and the spec's listeners to route to.
 fn old_and_new(cluster: &Cluster, before: &Recipe, observed: &Observed) -> Vec<ListenerPort> {
     let is_same = |one: &ListenerPort, other: &ListenerPort| {
         (&one.name, one.port, one.tls) == (&other.name, other.port, other.tls)
     };
-    // Who may come, and how from elsewhere, is as the spec says now: no broker is restarted for that.
+    // Access rules and exposure follow the current spec, because they need no restart.
     let of_spec = |old: &ListenerPort| {
         cluster.listeners.iter().find(|new| is_same(new, old)).cloned().unwrap_or_else(|| narrowed(cluster, old))
     };

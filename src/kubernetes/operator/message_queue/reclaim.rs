@@ -1,6 +1,6 @@
-//! Volumes go with their `MessageQueue` where it says so when it is deleted: the operator deletes their claims then, under a
-//! finalizer, and only where it has marked some before. Claims have no owner, as the garbage collector reads no policy: whatever
-//! fails, they stay. See docs/decisions/0025-the-operator-deletes-volumes.md.
+//! Deletes volumes with their `MessageQueue` if its policy says so at deletion time. The operator deletes the claims
+//! under a finalizer, and only if it has marked some beforehand. Claims have no owner, because the garbage collector
+//! ignores the policy; so after any failure they remain. See docs/decisions/0025-the-operator-deletes-volumes.md.
 
 use std::{collections::BTreeSet, fmt::Debug, sync::Arc};
 
@@ -27,12 +27,12 @@ use crate::{
     watched::Watched,
 };
 
-/// What Kubernetes puts on a resource that is deleted without what it owns, until it has made that nobody's.
+/// The finalizer that Kubernetes puts on a resource that is deleted without its dependents, until it has orphaned them.
 const ORPHAN_FINALIZER: &str = "orphan";
 
-/// Takes the mark off claims that stay, and from all the owner that an earlier version or a policy gave them. This comes before all
-/// else, and also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not
-/// depend on anything. Returns what there is to say of a refusal.
+/// Unmarks retained claims, and removes from all claims the owner that an earlier version or a policy set. This runs
+/// first, even while the cluster is paused, invalid or being deleted, because keeping messages must not depend on
+/// anything else. Returns the problem to report if a write is refused.
 pub(crate) async fn release(resource: &MessageQueue, observed: &Observed, context: &Context) -> Option<Trouble> {
     let all_stay = all_stay(resource, observed);
     let mut refused = None;
@@ -45,8 +45,9 @@ pub(crate) async fn release(resource: &MessageQueue, observed: &Observed, contex
     refused
 }
 
-/// Takes off the owner that Kubernetes gave a claim while the StatefulSet said `whenDeleted: Delete`: it does so itself only where
-/// there is a pod. Not while that is still said, as it would be put back each time.
+/// Removes the owner that Kubernetes set on a claim while the StatefulSet had `whenDeleted: Delete`. Kubernetes removes
+/// it only if there is a pod. Does nothing while that setting remains, because the owner would be added back every
+/// time.
 async fn take_from_stateful_set(
     observed: &Observed,
     claim: &PersistentVolumeClaim,
@@ -66,7 +67,7 @@ async fn take_from_stateful_set(
     attempt(&what, &freed, &json!({}), &namespace, context).await
 }
 
-/// Marks the claims that go with the `MessageQueue`.
+/// Marks the claims that are to be deleted with the `MessageQueue`.
 pub(crate) async fn take(resource: &MessageQueue, observed: &Observed, context: &Context) -> Option<Trouble> {
     if all_stay(resource, observed) {
         return None;
@@ -80,8 +81,9 @@ pub(crate) async fn take(resource: &MessageQueue, observed: &Observed, context: 
     refused
 }
 
-/// Writes the finalizer where claims go with the `MessageQueue` or are about to, and drops it where they stay and were seen to
-/// have no owner. The resource is as it was written from then on. Returns what there is to say of a refusal.
+/// Adds the finalizer if claims are marked for deletion with the `MessageQueue`, or are about to be. Removes it if they
+/// are retained and were seen to have no owner. Updates the resource in `observed` to match. Returns the problem to
+/// report if the write is refused.
 pub(crate) async fn hold(observed: &mut Observed, context: &Context) -> Option<Trouble> {
     let resource = observed.resource.as_mut().filter(|resource| resource.metadata.deletion_timestamp.is_none())?;
     let is_held = finalizers::has(&*resource, VOLUMES_FINALIZER);
@@ -95,7 +97,7 @@ pub(crate) async fn hold(observed: &mut Observed, context: &Context) -> Option<T
         return None;
     }
     let read: &MessageQueue = resource;
-    // The watch has yet to tell of what is written here.
+    // The watch has not reported this write yet.
     context.snapshots.forget(&ObjectRef::from_obj(read));
     let what = format!("{uid} finalizer {is_to_be_held}");
     let written = if is_to_be_held {
@@ -121,12 +123,13 @@ pub(crate) async fn let_go(
 ) -> Result<Action, ReconcileError> {
     let (name, namespace) = (watched.name_any(), watched.namespace().unwrap_or_default());
     let uid = watched.uid().unwrap_or_default();
-    // Not as the watch has it: the policy may have been changed since, or the finalizer taken off.
+    // Bypass the watch cache: the policy may have changed since, or the finalizer may have been removed.
     if let Some(resource) = finalizers::current(&*watched, VOLUMES_FINALIZER, &context).await? {
         let they_go = asks_for_deletion(&resource) && stop_brokers(&namespace, &name, &uid, &context).await?;
         let api = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &namespace);
         let claims = dereference::claims(&context, &namespace, &name).await?;
-        // One in doubt may be of this cluster after all, as may one whose mark does not count, and is worth little without the others.
+        // A claim in doubt, or with an invalid mark, may belong to this cluster after all, and is worth little without
+        // the others.
         let is_unsure = |claim: &PersistentVolumeClaim| {
             claim.metadata.deletion_timestamp.is_none()
                 && (is_in_doubt(claim) || (is_marked(&resource, claim) && !goes_with(&resource, claim)))
@@ -134,11 +137,11 @@ pub(crate) async fn let_go(
         let they_go = they_go && !claims.values().any(is_unsure);
         let (marked, mut others): (Vec<_>, Vec<_>) = claims.values().partition(|claim| goes_with(&resource, claim));
         let some_go = !marked.is_empty();
-        // The marked ones last: where this breaks off, they tell of the others.
+        // Delete marked claims last: after an interruption, they show that the others must go too.
         others.extend(marked);
         for claim in others {
-            // One that was made too late to be marked is of no use without those that are, and the next cluster of that name
-            // would take it for all that is left of one.
+            // A claim created too late to be marked is useless without the marked ones, and the next cluster of that
+            // name would mistake it for the remains of a cluster.
             if they_go && (goes_with(&resource, claim) || (some_go && was_made_for(&resource, claim))) {
                 let state = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
                 delete(&api, "PersistentVolumeClaim", &claim.name_any(), state).await?;
@@ -153,7 +156,7 @@ pub(crate) async fn let_go(
     Ok(Action::await_change())
 }
 
-/// Whether a resource that is being deleted says that its volumes go.
+/// Whether a resource that is being deleted asks for its volumes to be deleted too.
 fn asks_for_deletion(resource: &Watched<MessageQueue>) -> bool {
     let says_so = match resource {
         Watched::Readable(resource) => policy(resource) == ReclaimPolicy::Delete,
@@ -162,13 +165,14 @@ fn asks_for_deletion(resource: &Watched<MessageQueue>) -> bool {
     says_so && !finalizers::has(resource, ORPHAN_FINALIZER)
 }
 
-/// Deletes the StatefulSet, which would make claims again. Returns `false`, and does nothing, where the cluster is to outlive its
-/// resource: once Kubernetes has carried that out, only objects that have lost their owner tell of it. Any may be missing.
+/// Deletes the StatefulSet, which would otherwise recreate claims. Returns `false` and does nothing if the cluster is
+/// meant to outlive its resource. Once Kubernetes has orphaned the objects, their missing owner is the only sign of
+/// that. Any of them may be absent.
 async fn stop_brokers(namespace: &str, cluster: &str, uid: &str, context: &Context) -> Result<bool, ReconcileError> {
     let set = (Kind::StatefulSet, names::stateful_set(cluster));
     let wanted = BTreeSet::from([set.clone(), (Kind::ConfigMap, names::config_map(cluster))]);
     let mut there = dereference::objects(context, namespace, &wanted).await?;
-    // These count only in the place of those: a Secret that was put back from a copy has no owner either.
+    // These are only a fallback: a Secret restored from a copy has no owner either.
     if there.is_empty() {
         let others = BTreeSet::from([
             (Kind::ServiceAccount, names::service_account(cluster)),
@@ -191,7 +195,7 @@ async fn stop_brokers(namespace: &str, cluster: &str, uid: &str, context: &Conte
     Ok(true)
 }
 
-/// Deletes an object, unless it is another one by now.
+/// Deletes an object, unless it no longer matches `state`.
 async fn delete<K>(api: &Api<K>, kind: &str, name: &str, state: Preconditions) -> Result<(), ReconcileError>
 where
     K: Resource + Clone + Debug + DeserializeOwned,
@@ -203,8 +207,9 @@ where
     }
 }
 
-/// Whether a claim was found to go with this resource, and does not go anyway. Where its volume was given, a broker must have been
-/// heard on this very claim: the mark may be a copy, or of the time before it had that volume.
+/// Whether a claim is validly marked for deletion with this resource, and is not already terminating. If its volume was
+/// supplied (`was_given`), a broker must have answered from this very claim: the mark may be a copy, or predate that
+/// volume.
 fn goes_with(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let was_heard = claim.uid().is_some_and(|uid| claim.annotations().get(HEARD_ANNOTATION) == Some(&uid));
     claim.metadata.deletion_timestamp.is_none()
@@ -212,7 +217,7 @@ fn goes_with(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
         && (was_heard || !was_given(resource, claim))
 }
 
-/// Whether a claim says that it goes with this resource.
+/// Whether a claim is marked for deletion with this resource.
 fn is_marked(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     resource.uid().is_some_and(|uid| {
         claim.annotations().get(GOES_WITH_ANNOTATION) == Some(&uid)
@@ -220,9 +225,9 @@ fn is_marked(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     })
 }
 
-/// Whether a claim was made empty for this resource, and does not go anyway. One that is older is of an earlier cluster, and was
-/// kept; one that was given, or is in doubt, may hold another cluster. Times are in whole seconds, and the first claims are often
-/// of the same one as the resource.
+/// Whether a claim was created empty for this resource, and is not already terminating. An older claim was retained
+/// from an earlier cluster; a supplied or doubted one may hold another cluster. Timestamps have whole seconds, and the
+/// first claims often share the resource's.
 pub(super) fn was_made_for(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let times = claim.creation_timestamp().zip(resource.creation_timestamp());
     let is_new = times.is_some_and(|(made, since)| made >= since);
@@ -234,17 +239,17 @@ pub(super) fn has_volume(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Whether a volume was made for this very claim, and that for this resource.
+/// Whether the volume was provisioned for this very claim, and the claim was created for this resource.
 pub(super) fn was_made_empty(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     has_volume(claim) && !was_given(resource, claim) && !is_in_doubt(claim)
 }
 
-/// Whether a claim was found to have a volume that may be of another cluster.
+/// Whether a claim is flagged because its volume may belong to another cluster.
 pub(super) fn is_in_doubt(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(FOREIGN_ANNOTATION)
 }
 
-/// Whether an earlier version has made a `MessageQueue` the owner of a claim, which does not go anyway.
+/// Whether a claim that is not terminating has a `MessageQueue` as owner, set by an earlier version.
 fn is_owned(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_none() && claim.owner_references().iter().any(is_cluster)
 }
@@ -253,7 +258,8 @@ fn is_cluster(owner: &OwnerReference) -> bool {
     owner.api_version == MessageQueue::api_version(&()) && owner.kind == MessageQueue::kind(&())
 }
 
-/// Changes annotations of this very state of a claim, as Kubernetes changes its owners as well; no `MessageQueue` stays one.
+/// Patches a claim's annotations and removes any `MessageQueue` owner. Requires the version that was read, because
+/// Kubernetes also changes the owners.
 async fn write(
     claim: &PersistentVolumeClaim,
     annotations: &Value,
@@ -279,8 +285,8 @@ fn all_stay(resource: &MessageQueue, observed: &Observed) -> bool {
     policy(resource) == ReclaimPolicy::Retain || some_are_foreign(resource, observed)
 }
 
-/// Whether brokers tell of different clusters, or of one that is there where a backup is to be restored. Which volumes are the
-/// right ones only a person knows: the cluster that was written down may be the one whose broker answered first.
+/// Whether brokers report different clusters, or an existing cluster when a backup is to be restored. Only a person
+/// knows which volumes are right: the recorded cluster may just be the one whose broker answered first.
 fn some_are_foreign(resource: &MessageQueue, observed: &Observed) -> bool {
     let recorded = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     let told = observed.brokers.values().flatten().filter_map(|node| node.cluster_id.as_deref());
@@ -298,7 +304,7 @@ fn policy(resource: &MessageQueue) -> ReclaimPolicy {
     resource.spec.storage.reclaim_policy
 }
 
-/// Writes on a claim whether it goes with the `MessageQueue`, where it says otherwise.
+/// Updates a claim's mark for deletion with the `MessageQueue`, if it is out of date.
 async fn mark(
     resource: &MessageQueue,
     observed: &Observed,
@@ -309,7 +315,7 @@ async fn mark(
     let (was_doubted, deletes) = (is_in_doubt(claim), policy(resource) == ReclaimPolicy::Delete);
     let is_given = was_given(resource, claim);
     let is_unknown = deletes && is_given && !goes_with(resource, claim);
-    // A broker that is silent has not said that its volume is of this cluster.
+    // A broker that does not answer has not confirmed that its volume belongs to this cluster.
     let is_doubted = (deletes && some_are_foreign(resource, observed))
         || ((was_doubted || is_unknown) && observed.node(ordinal).is_none());
     let uid = resource.uid().filter(|_| !is_doubted && is_to_go(resource, claim));
@@ -328,7 +334,7 @@ async fn mark(
     attempt(&what, claim, &annotations, &namespace, context).await
 }
 
-/// Writes a claim, unless that was refused a short while ago. Returns what there is to say of a refusal.
+/// Writes a claim, unless that was refused recently. Returns the problem to report for a refusal.
 async fn attempt(
     what: &str,
     claim: &PersistentVolumeClaim,
@@ -338,7 +344,7 @@ async fn attempt(
 ) -> Option<Trouble> {
     let written = async {
         match write(claim, annotations, namespace, context).await {
-            // Its watch tells of that, and it is looked at again.
+            // The watch reports the change, which triggers another reconcile.
             Err(error) if error.is_conflict() => Ok(()),
             outcome => outcome,
         }
@@ -346,22 +352,23 @@ async fn attempt(
     context.refusals.attempt(what, written).await.err().flatten()
 }
 
-/// Whether a claim is to go with the resource, where no broker gives cause for doubt.
+/// Whether a claim should be deleted with the resource, provided that no broker raises a doubt.
 fn is_to_go(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
     policy(resource) == ReclaimPolicy::Delete && !may_be_foreign(resource, claim)
 }
 
-/// Who asks for a backup does not ask for what an earlier cluster has retained, and is refused over it: such a volume is its own
-/// only once a cluster is begun there.
+/// A resource that requests a restore does not want an earlier cluster's retained volume, and the restore is refused
+/// over it. Such a volume belongs to the resource only once forming has begun there.
 fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
     resource.spec.restore_from.is_some()
         && resource.status.as_ref().is_none_or(|status| status.formation.is_none())
         && is_older(claim, resource)
 }
 
-/// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
-/// selected by somebody. A provisioner names what it makes after the uid of the claim; a volume that was there before, free,
-/// reserved or named, has another name, and may hold anything. Annotations tell nothing of that: they are copied with a claim.
+/// Whether a claim's volume was supplied rather than provisioned empty for this resource: it has a data source, existed
+/// before, or was chosen by a selector. A provisioner names its volumes after the claim's uid; a pre-existing volume
+/// (free, reserved or named) has another name and may hold anything. Annotations prove nothing here, because they are
+/// copied with a claim.
 pub(super) fn was_given(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let is_its_own = |volume: &str| claim.metadata.uid.as_deref().is_some_and(|uid| volume.ends_with(uid));

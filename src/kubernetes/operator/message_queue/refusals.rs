@@ -1,5 +1,5 @@
-//! Objects that the API server refused and that brokers can do without, such as a Service whose port somebody else has. Each
-//! is tried again later and later, and is said meanwhile; all else goes on.
+//! Objects that the API server refused and that brokers can do without, such as a Service whose port is taken. Each is
+//! retried with backoff and reported meanwhile; everything else continues.
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,7 @@ use crate::{
     message_queue::{TOLD_FROM, setback, trouble::Trouble},
 };
 
-/// A refusal that is as old as that is of something that nobody wants any more.
+/// A refusal this old concerns something that is no longer wanted.
 const FORGOTTEN: Duration = Duration::from_secs(900);
 
 /// Refusals, by what was refused.
@@ -28,8 +28,8 @@ struct Refusal {
 }
 
 impl Refusals {
-    /// Does something, unless it was refused a moment ago. Returns what there is to say of a refusal: what asks for a person at
-    /// once, what passes by itself when it has not for a while.
+    /// Runs `act`, unless it was refused recently. On a refusal, returns the problem to report: at once if it needs a
+    /// person, and after a while if it is transient but persists.
     pub(crate) async fn attempt<T>(
         &self,
         what: &str,

@@ -1,7 +1,7 @@
-//! The names, passwords and authorities that clusters have, and what their pods are made of: a Secret or ConfigMap that somebody
-//! deletes is put back as it was, so that brokers and clients notice nothing. Known only as long as this operator runs.
-//! So is since when a pod is missing, which Kubernetes does not say; what admission made of their template; and which volumes lie
-//! on machines, which is read once.
+//! Keeps each cluster's usernames, passwords, CAs and pod recipe in memory, so that a deleted Secret or ConfigMap is
+//! restored without brokers or clients noticing. Also keeps how long a pod has been missing (Kubernetes does not report
+//! that), admission's changes to the template, and which volumes are machine-local (read only once). All of it is lost
+//! when this operator stops.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -17,7 +17,7 @@ use crate::{
     watched::Resources,
 };
 
-/// What clusters have, by their uid.
+/// The remembered state, by cluster uid.
 #[derive(Default)]
 pub(crate) struct Remembered(Mutex<HashMap<String, OfCluster>>);
 
@@ -28,14 +28,14 @@ struct OfCluster {
     authorities: BTreeMap<String, Secret>,
     recipe: Option<Recipe>,
     admitted: Option<Admitted>,
-    /// Since when pods are missing, by ordinal.
+    /// When each pod went missing, by ordinal.
     missing: BTreeMap<u32, Instant>,
-    /// Whether volumes lie on machines, by the uid of their claim.
+    /// Whether volumes are machine-local, by claim uid.
     on_machines: BTreeMap<String, bool>,
 }
 
 impl Remembered {
-    /// What a cluster had when its Secrets were read last.
+    /// Returns a cluster's credentials as last read from its Secrets.
     pub(crate) fn get(&self, uid: &str) -> Option<Credentials> {
         self.all().get(uid)?.credentials.clone()
     }
@@ -45,17 +45,17 @@ impl Remembered {
         self.all().get(uid)?.authorities.get(name).cloned()
     }
 
-    /// What a cluster's pods are made of, as its ConfigMap had it when that was read last.
+    /// Returns a cluster's pod recipe as last read from its ConfigMap.
     pub(crate) fn recipe(&self, uid: &str) -> Option<Recipe> {
         self.all().get(uid)?.recipe.clone()
     }
 
-    /// Whether the volumes of a cluster lie on machines, by the uid of their claim, as far as they were read.
+    /// Returns, by claim uid, whether each volume that was read is machine-local.
     pub(crate) fn on_machines(&self, uid: &str) -> BTreeMap<String, bool> {
         self.all().get(uid).map(|of_cluster| of_cluster.on_machines.clone()).unwrap_or_default()
     }
 
-    /// This is known of the volumes that a cluster has now.
+    /// Remembers which of a cluster's current volumes are machine-local.
     pub(crate) fn keep_on_machines(
         &self,
         uid: &str,
@@ -65,7 +65,7 @@ impl Remembered {
         self.change(uid, clusters, |of_cluster| of_cluster.on_machines = known);
     }
 
-    /// A cluster's ConfigMap has this.
+    /// Remembers the recipe in a cluster's ConfigMap.
     pub(crate) fn keep_recipe(&self, uid: &str, recipe: Recipe, clusters: &Resources<MessageQueue>) {
         self.change(uid, clusters, |of_cluster| of_cluster.recipe = Some(recipe));
     }
@@ -75,22 +75,22 @@ impl Remembered {
         self.all().get(uid)?.admitted.clone()
     }
 
-    /// A cluster's StatefulSet was written so.
+    /// Remembers how a write of a cluster's StatefulSet was admitted.
     pub(super) fn keep_admitted(&self, uid: &str, admitted: Admitted, clusters: &Resources<MessageQueue>) {
         self.change(uid, clusters, |of_cluster| of_cluster.admitted = Some(admitted));
     }
 
-    /// A cluster has these in its Secrets.
+    /// Remembers the credentials in a cluster's Secrets.
     pub(crate) fn keep(&self, uid: &str, credentials: &Credentials, clusters: &Resources<MessageQueue>) {
         self.change(uid, clusters, |of_cluster| of_cluster.credentials = Some(credentials.clone()));
     }
 
-    /// A cluster has this authority in a Secret of this name.
+    /// Remembers a cluster's CA Secret under `name`.
     pub(crate) fn keep_authority(&self, uid: &str, name: String, secret: Secret, clusters: &Resources<MessageQueue>) {
         self.change(uid, clusters, |of_cluster| drop(of_cluster.authorities.insert(name, secret)));
     }
 
-    /// A cluster lacks the pods of these brokers; gives those that it has lacked for longer than a restart takes.
+    /// Records which pods are `missing`, and returns those that have been missing for longer than a restart takes.
     pub(crate) fn long_missing(
         &self,
         uid: &str,
@@ -107,7 +107,7 @@ impl Remembered {
         missing
     }
 
-    /// What is known of clusters that are gone is forgotten with the next new one.
+    /// Entries of deleted clusters are dropped whenever a new cluster is added.
     fn change(&self, uid: &str, clusters: &Resources<MessageQueue>, change: impl FnOnce(&mut OfCluster)) {
         let mut all = self.all();
         if !all.contains_key(uid) {

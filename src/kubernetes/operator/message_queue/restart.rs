@@ -1,6 +1,6 @@
-//! Which broker may be restarted now, so that it runs what the spec asks for: one at a time, and only while every shard is
-//! in sync without it. A broker that serves nothing anyway goes first, and is not asked: a bad image is got rid of so. But
-//! what has not been seen to run is given to no second broker: one that would come back by itself is left alone then.
+//! Decides which broker may be restarted to apply the spec: one at a time, and only while every shard is in sync
+//! without it. A broker that is not serving goes first and is not asked, which is how a bad image gets replaced. But an
+//! unproven template is never given to a second broker, so one that would recover by itself is then left alone.
 
 use std::{collections::BTreeMap, iter::once};
 
@@ -34,27 +34,27 @@ const RESTORE_WAIT: &str = "restore-wait";
 /// What may happen to the brokers' pods now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Restart {
-    /// All of them are what they should be.
+    /// All pods are up to date.
     None,
-    /// This one is to be replaced, whatever it says: it serves nothing.
+    /// Replace this broker without asking it: it serves nothing.
     Replace(u32),
-    /// This one is to be replaced if it says that it is safe.
+    /// Replace this broker if it reports that this is safe.
     Ask(u32),
-    /// Something is to be replaced, and not now.
+    /// A replacement is needed, but has to wait.
     Wait(String),
-    /// Something is to be replaced, and it is not the time for it, or nobody has approved.
+    /// A replacement is needed, but it is not the time for it, or nobody has approved it.
     Hold,
 }
 
-/// The revision of the pods that there are to be, where that can be told: what a StatefulSet makes now, unless one broker
-/// tries it first.
+/// Returns the target pod revision, if known: the one on trial with one broker, or else the one that the StatefulSet
+/// creates now.
 pub(crate) fn revision(stateful_set: Option<&StatefulSet>) -> Option<&str> {
     let set = stateful_set?;
     if let Some(tried) = set.annotations().get(TRIED_ANNOTATION) {
         return Some(tried);
     }
     let status = set.status.as_ref()?;
-    // Until the controller has seen the last change, its revision is that of the one before.
+    // Until the controller has observed the last change, it reports the previous revision.
     status.update_revision.as_deref().filter(|_| status.observed_generation >= set.metadata.generation)
 }
 
@@ -62,14 +62,14 @@ pub(crate) fn revision_of(pod: &Pod) -> Option<&str> {
     pod.labels().get("controller-revision-hash").map(String::as_str)
 }
 
-/// Which pod is not what it is to be, where that can be told.
+/// Returns the pods that are known to be outdated.
 pub(crate) fn outdated(stateful_set: Option<&StatefulSet>, pods: &BTreeMap<u32, Pod>) -> Vec<u32> {
     let Some(revision) = revision(stateful_set) else { return Vec::new() };
     let is_outdated = |pod: &Pod| revision_of(pod).is_some_and(|other| other != revision);
     pods.iter().filter(|(_, pod)| is_outdated(pod)).map(|(ordinal, _)| *ordinal).collect()
 }
 
-/// Pods that are what they are to be, or may be.
+/// Returns the pods that are up to date, or may be.
 pub(crate) fn current(observed: &Observed) -> impl Iterator<Item = (u32, &Pod)> {
     let revision = revision(observed.stateful_set.as_ref());
     let is_current = move |pod: &Pod| revision_of(pod).is_none_or(|other| revision.is_none_or(|it| it == other));
@@ -86,7 +86,8 @@ pub(crate) fn serves_clients(observed: &Observed, ordinal: u32) -> bool {
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Timestamp) -> Restart {
     let mut outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
-    // Who is being emptied goes soon, unless a shard has no majority while it is away: that never moves without it.
+    // A draining broker is removed soon anyway, unless a shard has no majority while it is down: that shard can never
+    // move without it.
     let goes = |ordinal: u32| {
         let mut nodes = observed.view.iter().flat_map(|view| &view.nodes);
         let is_spared = |view: &ClusterStatus| majority::lost_without(view, &[ordinal]).is_empty();
@@ -160,16 +161,16 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
             view.shards.len()
         ));
     }
-    // The budget lets no other one go before it.
+    // If the budget is already charged for a pod, no other pod can be evicted first.
     let charged = outdated.iter().copied().find(|ordinal| eviction::is_charged(&cluster.name, observed, *ordinal, now));
     let Some(ordinal) = charged.or_else(|| in_order(outdated, observed).first().copied()) else { return Restart::None };
     if can_be_asked(ordinal, view) { Restart::Ask(ordinal) } else { Restart::Replace(ordinal) }
 }
 
-/// Why a broker that would take a majority along is not restarted.
+/// Explains why a broker is not restarted when a majority depends on its volume.
 fn why_kept(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
-    // A claim that is deleted goes, though it is bound again.
+    // A deleted claim disappears even if it is bound again.
     match going_volumes::save_mounts(cluster, observed, once(ordinal)).filter(|_| !loses_volume(observed, ordinal)) {
         Some(first) => format!(
             "{pod} may have what no majority of others has, and is not restarted: {first}; see docs/troubleshooting.md for \
@@ -182,8 +183,9 @@ fn why_kept(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     }
 }
 
-/// Whether others may be restarted though this broker does not serve. What it is made of is then tried by who is restarted: else
-/// that one would come back as it was, again and again. One whose volume is lost never starts, and waits for the others.
+/// Whether other brokers may be restarted although this one does not serve. The restarted broker then tries this one's
+/// template; otherwise it would keep coming back with the old one. A broker whose volume is lost never starts, and
+/// waits for the others.
 pub(super) fn is_passed_over(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
     #[cfg(test)]
     if crate::model::Flaw::LeaveTrialToSpare.is_set() {
@@ -193,8 +195,8 @@ pub(super) fn is_passed_over(cluster: &Cluster, observed: &Observed, ordinal: u3
         && (is_spare(cluster, observed, ordinal) || observed.lost_volumes.contains_key(&ordinal))
 }
 
-/// Whether a broker is beyond those that are asked for, and votes in no shard, as one that is to help out and has no machine. Not
-/// one that has a machine to try something on: what becomes of it is waited for, so that a bad image costs no second broker.
+/// Whether a broker is beyond `replicas` and votes in no shard, such as an unschedulable extra broker. False if it is
+/// trying a new template on a machine: its outcome is awaited, so that a bad image does not take down a second broker.
 fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
     let votes = |view: &ClusterStatus| {
         let mut its_nodes = view.nodes.iter().filter(|node| node.ordinal == ordinal);
@@ -206,24 +208,25 @@ fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
     ordinal >= cluster.replicas && !tries && observed.view.as_ref().is_some_and(|view| !votes(view))
 }
 
-/// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
+/// Whether a broker holds data that the others cannot replicate back, on a volume that disappears when it stops because
 /// its claim is deleted or `Lost`.
 pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
     takes_majority_along(observed, ordinal) || scrubbing::keeps_running(observed, ordinal)
 }
 
-/// Whether a broker that serves would come back with a fault that it knows of no more: nothing would keep the volume of another
-/// one then.
+/// Whether restarting a serving broker would make it forget a detected fault. Nothing would then protect another
+/// broker's volume.
 fn would_hide_fault(observed: &Observed, ordinal: u32) -> bool {
     scrubbing::is_faulty(observed, ordinal) && serves_clients(observed, ordinal) && !loses_volume(observed, ordinal)
 }
 
-/// Whether a shard has no majority without the volume of a broker, which goes as soon as that stops. An old view does not tell: it
-/// may lack this broker, or the shards that need it.
+/// Whether a shard's majority depends on a volume that disappears when its broker stops. A stale view cannot rule that
+/// out: it may lack this broker, or the shards that need it.
 pub(super) fn takes_majority_along(observed: &Observed, ordinal: u32) -> bool {
     let goes = |broker: u32| loses_volume(observed, broker) || going_volumes::has_only_mount(observed, broker);
     let is_needed = |view: &ClusterStatus| {
-        // One that stops already with its volume is not to be counted on, though it answers while it hands over.
+        // Do not count on a broker that is already stopping and losing its volume, although it answers during
+        // leadership transfer.
         let stop = observed.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some());
         let mut away: Vec<u32> = stop.map(|(other, _)| *other).filter(|other| goes(*other)).collect();
         away.push(ordinal);
@@ -233,8 +236,9 @@ pub(super) fn takes_majority_along(observed: &Observed, ordinal: u32) -> bool {
     goes(ordinal) && view.is_none_or(is_needed)
 }
 
-/// Brokers that are not deleted while their machines may be being emptied, where others that do not serve are to be restarted too:
-/// those go first, as they may bring back the majority that can do without these. Else such a one has its turn, as it may be evicted.
+/// Returns the brokers whose deletion is deferred because their machines may be draining, if other non-serving brokers
+/// also need a restart. Those go first, because they may restore a majority that can do without these. Otherwise such a
+/// broker gets its turn, since it can be evicted.
 pub(super) fn left_for_later(observed: &Observed) -> Vec<u32> {
     let is_held =
         |ordinal: u32| observed.drained.contains(&ordinal) && machines::may_take_data_along(observed, ordinal);
@@ -244,17 +248,17 @@ pub(super) fn left_for_later(observed: &Observed) -> Vec<u32> {
     if others.is_empty() { Vec::new() } else { held }
 }
 
-/// Whether a volume that may hold something goes as soon as its broker stops.
+/// Whether a volume that may hold data disappears when its broker stops.
 pub(crate) fn loses_volume(observed: &Observed, ordinal: u32) -> bool {
     let goes = |claim: &PersistentVolumeClaim| claim.metadata.deletion_timestamp.is_some() && !is_emptied(claim);
     observed.claims.get(&ordinal).is_some_and(|claim| goes(claim) && may_hold_data(observed, claim))
 }
 
-/// Whether a volume may have something of a cluster: of this resource's, or of one whose volumes were retained.
+/// Whether a volume may hold data of this resource's cluster, or of one whose volumes were retained.
 fn may_hold_data(observed: &Observed, claim: &PersistentVolumeClaim) -> bool {
     let Some(resource) = &observed.resource else { return true };
     match resource.status.as_ref().and_then(|status| status.formation.as_ref()) {
-        // Whoever forms one anew writes down its members.
+        // Forming a new cluster always records its members.
         Some(formation) => formation.complete || formation.members.is_empty(),
         None => claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made < since),
     }
@@ -266,8 +270,8 @@ fn is_unformed(observed: &Observed) -> bool {
     formation.is_some_and(|formation| formation.is_none_or(|formation| !formation.complete))
 }
 
-/// Why a pod is not replaced: somebody has given it an init container that may be filling its volume. The next pod would lack that,
-/// and its broker start on a part of the data, or on none.
+/// Why a pod is not replaced: an injected init container may be filling its volume. The next pod would lack that
+/// container, and its broker would start with partial data or none.
 pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> {
     // Init containers run again when their machine has restarted, and Velero's may never end then.
     let pod = observed.pods.get(&ordinal).filter(|pod| !has_run(pod))?;
@@ -280,7 +284,7 @@ pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> 
     let fills = |container: &&Container| {
         let mut statuses = pod.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
         let state = statuses.find(|it| it.name == container.name).and_then(|it| it.state.as_ref());
-        // Of this one it is known what it is for. Others may be a mesh's, in a pod that only another spec gets to run.
+        // This container's purpose is known. Others may belong to a mesh, in a pod that needs a spec change to run.
         if container.name == RESTORE_WAIT {
             return state.and_then(|state| state.terminated.as_ref()).is_none_or(|end| end.exit_code != 0);
         }
@@ -297,8 +301,8 @@ pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> 
     ))
 }
 
-/// Whether a broker was started in this very pod, so that all of its init containers have ended once. A status that was put back
-/// with the pod tells of starts before that was made.
+/// Whether a broker has started in this very pod, so that all init containers have completed once. A status restored
+/// along with the pod shows starts from before the pod's creation.
 fn has_run(pod: &Pod) -> bool {
     let (Some(broker), Some(made)) = (broker_container(pod), pod.creation_timestamp()) else { return false };
     broker.state.iter().chain(&broker.last_state).any(|state| {
@@ -308,16 +312,16 @@ fn has_run(pod: &Pod) -> bool {
     })
 }
 
-/// Whether a broker cannot start as it is, while another one serves with what it is to get, or none serves at all. It is replaced
-/// whoever else is away: they may wait for it, as the volume of one does that went with its machine.
+/// Whether a broker cannot start with its template, while another serves with the new one or none serves at all. It is
+/// replaced even if others are down, because they may be waiting for it, as a volume lost with its machine does.
 fn is_hopeless(observed: &Observed, ordinal: u32) -> bool {
     let cannot_start = |pod: &Pod| pod.metadata.deletion_timestamp.is_none() && trouble::cannot_start(pod);
     observed.pods.get(&ordinal).is_some_and(cannot_start)
         && (current(observed).any(|(other, _)| serves_clients(observed, other)) || stands_still(observed))
 }
 
-/// Whether no broker serves, none is being restarted, and those answer that have what the spec asks for: without a majority they
-/// can do no more. One whose machine is away says nothing of that, and may neither stop nor answer ever.
+/// Whether no broker serves, none is restarting, and all up-to-date brokers answer, which is all they can do without a
+/// majority. A broker whose machine is down is ignored: it may never stop or answer.
 pub(super) fn stands_still(observed: &Observed) -> bool {
     let is_away = |ordinal: u32| machines::is_away(observed, ordinal);
     !observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal))
@@ -332,8 +336,8 @@ fn stopping(observed: &Observed) -> Option<u32> {
     pods.find(|(_, pod)| pod.metadata.deletion_timestamp.is_some()).map(|(ordinal, _)| *ordinal)
 }
 
-/// Why a broker that does not serve is not replaced all the same; nothing where it is. Left alone it would come back with
-/// its data and as what it was; what it is replaced by may not.
+/// Returns why a non-serving broker must not be replaced, or `None` if it may be. Left alone, it would come back
+/// unchanged and with its data; its replacement might not.
 fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<String> {
     #[cfg(test)]
     if crate::model::Flaw::TryTwice.is_set() {
@@ -345,20 +349,21 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
     let name = |ordinal: u32| names::pod(&cluster.name, ordinal);
     let cannot_start = observed.pods.get(&ordinal).is_some_and(trouble::cannot_start);
     let none_serves = !observed.pods.keys().any(|other| serves_clients(observed, *other));
-    // Who has tried an earlier spec in the place of a spare one tries the next one in its place too.
+    // A broker that tried an earlier spec in place of a spare broker also tries the next one.
     let is_next = has_tried(observed, ordinal) && !trial::is_one_made_anew(observed);
     let counts = |other: u32| !is_next || serves_clients(observed, other) || !is_spare(cluster, observed, other);
     let mut renewed = current(observed).map(|(other, _)| other).filter(|it| *it != ordinal && counts(*it)).peekable();
     let is_tried = renewed.peek().is_some();
     let is_empty = observed.node(ordinal).is_some_and(|node| node.phase == Phase::Unformed);
     let is_back = |other: u32| match observed.node(other).map(|node| node.phase) {
-        // Nobody is there to take either of them in.
+        // There is no cluster for either of them to join.
         Some(Phase::Unformed) if none_serves && is_empty => true,
-        // Alone it cannot serve: that it answers is all that can be asked of it.
+        // It cannot serve alone, so answering is enough.
         Some(phase) => phase == Phase::Serving || (none_serves && cannot_start),
         None => serves_clients(observed, other),
     };
-    // A volume that went with its machine is not given up before this one serves, which it never may as it is.
+    // A volume lost with its machine is not given up until this broker serves, which it may never do with its current
+    // template.
     let is_unplaced = observed.pods.get(&ordinal).and_then(machines::unplaced_since).is_some();
     let is_awaited = (cannot_start || is_unplaced || is_no_loss(observed, ordinal, now))
         && !none_serves
@@ -388,19 +393,20 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
     })
 }
 
-/// The shards that have no majority while a broker is restarted. Not those with few mirrors, of which nothing is lost by a
-/// restart; see `can_be_asked`.
+/// Returns the shards that have no majority while a broker restarts. Excludes those with few mirrors, which lose no
+/// data in a restart; see `can_be_asked`.
 fn stopped_without(view: &ClusterStatus, ordinal: u32) -> Vec<&ShardView> {
     majority::lost_without(view, &[ordinal]).into_iter().filter(|shard| shard.voters.len() >= 3).collect()
 }
 
-/// Whether a broker has not been ready for long, and no shard goes on only thanks to it. It may yet come back as it is, as one
-/// does that opens a long journal: so it gets only what another broker serves with, unless it is the one to try something.
+/// Whether a broker has long been unready and no shard's availability depends on it. It may still recover by itself,
+/// for example after opening a long journal. So it gets only a template that another broker serves with, unless it is
+/// the trial broker.
 fn is_no_loss(observed: &Observed, ordinal: u32, now: Timestamp) -> bool {
     let is_long = observed.pods.get(&ordinal).is_some_and(|pod| trouble::is_long_unready(observed, pod, now));
     let is_seen_to_run = current(observed).any(|(other, _)| serves_clients(observed, other));
     let tries_it = has_tried(observed, ordinal) && !trial::is_one_made_anew(observed);
-    // Where it is not in sync, a shard stands still with it as without it.
+    // If it is not in sync, a shard is unavailable with or without it.
     let is_spared = |view: &ClusterStatus| {
         let stopped = stopped_without(view, ordinal);
         let mut its_nodes = view.nodes.iter().filter(|node| node.ordinal == ordinal);
@@ -409,16 +415,17 @@ fn is_no_loss(observed: &Observed, ordinal: u32, now: Timestamp) -> bool {
     is_long && (is_seen_to_run || tries_it) && observed.view.as_ref().is_some_and(is_spared)
 }
 
-/// Whether a pod is made of what no broker serves with. Who has tried an earlier spec tries the next one too: else two would
-/// have such a one.
+/// Whether a pod has a revision that no broker serves with. A broker that tried an earlier spec also tries the next
+/// one; otherwise two would have unproven revisions.
 fn has_tried(observed: &Observed, ordinal: u32) -> bool {
     let made_of = |ordinal: u32| observed.pods.get(&ordinal).and_then(revision_of);
     let mut serving = observed.pods.keys().copied().filter(|other| serves_clients(observed, *other));
     serving.all(|other| made_of(other) != made_of(ordinal))
 }
 
-/// Who is to be replaced where no broker has served for long, and none comes back by itself: nobody is served by waiting. One
-/// at a time, each when what the one before it was given runs: so only those count for how long that are yet to be replaced.
+/// Returns the broker to replace if none has served for a long time and none recovers by itself, so that waiting helps
+/// nobody. Brokers are replaced one at a time, each once the previous one runs, so only those yet to be replaced count
+/// for the duration.
 pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u32> {
     let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
     let mut pods = outdated.iter().filter_map(|ordinal| observed.pods.get(ordinal));
@@ -430,8 +437,9 @@ pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u
     outdated.into_iter().find(is_helped).filter(|_| is_long && stands_still(observed))
 }
 
-/// Who is to be replaced as no machine has taken it for long: it runs nowhere, and only another pod asks for other machines. A
-/// machine may yet take it as it is, so it gets only what another broker serves with, or what no other one tries.
+/// Returns a broker to replace because it has long been unschedulable: it is not running, and only a new pod can ask
+/// for other machines. It may still be scheduled as it is, so it gets only a template that another broker serves with,
+/// or that no other broker is trying.
 pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> {
     let waits_since = |ordinal: u32| {
         let pod = observed.pods.get(&ordinal).filter(|pod| pod.metadata.deletion_timestamp.is_none());
@@ -439,7 +447,7 @@ pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> 
     };
     let is_long =
         |ordinal: u32| waits_since(ordinal).is_some_and(|since| now.duration_since(since) > COMES_BACK_WITHIN);
-    // No pod is placed whose volume went with its machine, whatever it is made of.
+    // A pod whose volume was lost with its machine is unschedulable with any template.
     let is_lost = |ordinal: u32| observed.lost_volumes.contains_key(&ordinal);
     let mut helped = outdated(observed.stateful_set.as_ref(), &observed.pods);
     helped.retain(|it| waits_since(*it).is_some() && !is_lost(*it) && !takes_data_along(observed, *it));
@@ -451,8 +459,9 @@ pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> 
     helped.into_iter().find(|it| has_tried(observed, *it)).or(first).filter(|ordinal| is_long(*ordinal) && !is_tried)
 }
 
-/// In the order in which they are restarted: zone by zone, so that what is new shows in one of them before it is in the
-/// next; who leads the catalogue last, with its zone; else who leads the least first, from the highest ordinal.
+/// Sorts brokers into restart order: zone by zone, so that a change shows its effect in one zone before it reaches the
+/// next. The catalogue leader and its zone come last. Otherwise brokers that lead the least come first, highest ordinal
+/// first.
 pub(crate) fn in_order(mut brokers: Vec<u32>, observed: &Observed) -> Vec<u32> {
     let view = observed.view.as_ref();
     let node = |ordinal: u32| view.and_then(|view| view.nodes.iter().find(|node| node.ordinal == ordinal));
@@ -472,8 +481,8 @@ pub(crate) fn in_order(mut brokers: Vec<u32>, observed: &Observed) -> Vec<u32> {
     brokers
 }
 
-/// Whether a broker can ever say that it is safe to stop it: with one mirror or two, a shard has no majority without it,
-/// now or later. Who keeps so few mirrors has chosen that a restart is felt; nothing is lost by it.
+/// Whether a broker can ever report that it is safe to stop. A shard with one or two mirrors never has a majority
+/// without it. Users with so few mirrors accept that a restart is noticeable; it loses no data.
 fn can_be_asked(ordinal: u32, view: &ClusterStatus) -> bool {
     let Some(node) = view.nodes.iter().find(|node| node.ordinal == ordinal) else { return true };
     view.shards.iter().filter(|shard| shard.voters.contains(&node.id)).all(|shard| shard.voters.len() >= 3)

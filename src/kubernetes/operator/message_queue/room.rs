@@ -1,11 +1,13 @@
-//! Whether the brokers that stay have room for what those hold that are emptied. Pure.
+//! Checks whether the remaining brokers have disk space for the data of those that are drained. Pure.
 //!
-//! Brokers put a shard into as many zones as there are, and only then to who has the least. So they have the same only where
-//! their zones allow it: with three mirrors and three zones, a broker that is alone in its zone has a mirror of everything.
-//! Nor does a zone get more mirrors of a shard than that can lose, where the others have brokers for the rest.
-//! Nobody says how large a shard is: all count as alike. None is split: of twelve on five brokers, one has three.
+//! Brokers spread a shard over as many zones as possible, and only then prefer the least loaded broker. So the load is
+//! even only if the zones allow it: with three mirrors and three zones, a broker that is alone in its zone mirrors
+//! everything. Nor does a zone get more mirrors than a shard can lose, if the other zones have brokers for the rest.
+//! Shard sizes are not reported, so all count as equal. Shards are not split: with twelve on five brokers, one broker
+//! has three.
 //!
-//! What is not known is no room: it is reckoned by what other brokers show, and where none shows anything, nothing is begun.
+//! Unknown usage does not count as free space. It is estimated from other brokers, and if none reports any, nothing is
+//! started.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +22,14 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Share {
     pub(super) bytes: u64,
-    /// It is more than the average, as zones force that.
+    /// Zone placement raises it above the average.
     is_by_zones: bool,
-    /// It is more than that, as shards do not come out even.
+    /// It is higher still because shards do not divide evenly.
     is_by_shards: bool,
 }
 
 impl Share {
-    /// Why it is so much, as the end of a sentence; nothing where it is the average.
+    /// Explains the size, as the end of a sentence. Empty if it is the average.
     pub(super) fn cause(self) -> &'static str {
         if self.is_by_zones {
             ", as mirrors are spread over zones, and some of these have fewer brokers"
@@ -39,7 +41,7 @@ impl Share {
     }
 }
 
-/// The share of the fullest of these brokers, once they hold all that the members have now.
+/// Returns the share of the fullest `staying` broker, once they hold all the current data of `members`.
 pub(super) fn fullest(
     staying: impl Iterator<Item = u32>,
     members: &BTreeSet<u32>,
@@ -53,27 +55,29 @@ pub(super) fn fullest(
     for shard in shards {
         *pools.entry(shard.placed_on.len()).or_default() += 1;
     }
-    // Where shards differ in their number of mirrors, all may be in those that are spread least evenly.
+    // If shards differ in mirror count, all data may be in those that are spread least evenly.
     let split = pools.keys().filter_map(|mirrors| forced(all, *mirrors, &zones)).fold(average, u64::max);
-    // Not so for what does not come out even, which is much with few mirrors: one small queue of those would keep every broker.
+    // Do not assume that for uneven division, whose effect is large with few mirrors: one small such queue would
+    // prevent removing any broker.
     let whole = pools.iter().filter_map(|(mirrors, shards)| in_whole_shards(all, *mirrors, *shards, &zones)).min();
     let bytes = whole.unwrap_or_default().max(split);
     Some(Share { bytes, is_by_zones: split > average, is_by_shards: bytes > split })
 }
 
-/// How much of all these bytes the fullest broker has, where they are in so many shards with so many mirrors each.
+/// The fullest broker's part of `all` bytes, if they are in `shards` shards with `mirrors` mirrors each.
 fn in_whole_shards(all: u64, mirrors: usize, shards: u64, zones: &[u64]) -> Option<u64> {
     let replicas = shards.saturating_mul(u64::try_from(mirrors).ok()?);
     all.saturating_mul(forced(replicas, mirrors, zones)?.max(most_of(replicas, zones.iter().sum())?))
         .checked_div(replicas)
 }
 
-/// The most that one of so many brokers has of something which they share as evenly as can be.
+/// The largest share when `all` is divided as evenly as possible among `brokers`.
 fn most_of(all: u64, brokers: u64) -> Option<u64> {
     (brokers > 0).then(|| all.div_ceil(brokers))
 }
 
-/// How many of these brokers each zone has, the smallest first. One without a zone is in one of its own, as brokers count it.
+/// Counts the `staying` brokers per zone, smallest first. A broker without a zone counts as its own zone, as it does
+/// for the brokers.
 fn brokers_by_zone(staying: impl Iterator<Item = u32>, observed: &Observed) -> Vec<u64> {
     let mut named: BTreeMap<&str, u64> = BTreeMap::new();
     let mut zones = Vec::new();
@@ -89,7 +93,7 @@ fn brokers_by_zone(staying: impl Iterator<Item = u32>, observed: &Observed) -> V
     zones
 }
 
-/// How many of all these bytes or replicas, which are so many mirrors of everything, these zones force on one broker.
+/// How much of `all` (bytes or replicas, comprising `mirrors` copies of everything) the `zones` force onto one broker.
 fn forced(all: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
     let one_mirror = all.checked_div(u64::try_from(mirrors).ok()?)?;
     let Some(spare) = zones.len().checked_sub(mirrors) else {
@@ -105,8 +109,8 @@ fn forced(all: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
     shares.max()
 }
 
-/// How much one broker has of what the larger zones leave to the smaller ones, as none gets more mirrors than a shard can lose.
-/// Nothing where some zone must get more: brokers do not go by that then.
+/// One broker's share of what the larger zones leave to the smaller ones, given that no zone gets more mirrors than a
+/// shard can lose. `None` if some zone must get more, because brokers then ignore that rule.
 fn forced_by_majority(one_mirror: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
     let mirrors = u64::try_from(mirrors).ok()?;
     let can_lose = mirrors.saturating_sub(1) / 2;
@@ -121,9 +125,9 @@ fn forced_by_majority(one_mirror: u64, mirrors: usize, zones: &[u64]) -> Option<
     shares.max()
 }
 
-/// Why the brokers that stay cannot take what all have now, as far as their disks say.
+/// Why the remaining brokers cannot hold all current data, judging by their disks.
 pub(super) fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>) -> Option<String> {
-    // What is left on the disk of one that is emptied already goes nowhere: the others have it.
+    // Data left on an already drained broker does not move: the others have it.
     let nodes = observed.view.iter().flat_map(|view| &view.nodes);
     let holders = nodes.filter(|node| !node.draining || node.replicas > 0).map(|node| node.ordinal);
     let share = fullest(0..wanted, &holders.collect(), observed)?;
@@ -140,10 +144,11 @@ pub(super) fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>)
     })
 }
 
-/// Who stays and has got more than was reckoned with, as a sentence that says what to do.
+/// Returns a message, with advice, about remaining brokers that received more data than estimated.
 ///
-/// The drain is not taken back for it. Who stays after all gets as many shards as the others, but not those that it had, and
-/// keeps what cannot move to a full disk: it may fill too. And with room again the same drain would begin, over and over.
+/// The drain is not undone for this. A broker that stays after all gets as many shards as the others, but not its
+/// former ones, and keeps those that cannot move to a full disk, so it may fill up too. And once there is space, the
+/// same drain would start again, over and over.
 pub(super) fn runs_short(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let is_short = |ordinal: &u32| {
         volumes::own_disk(observed, *ordinal).is_some_and(|disk| disk.used_bytes > volumes::room(disk.capacity_bytes))

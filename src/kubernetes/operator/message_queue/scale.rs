@@ -1,7 +1,7 @@
-//! How many pods there are to be, and what comes before fewer of them: the brokers that go are emptied first, then taken out
-//! of their cluster, then stopped, and then their volumes go. Pure.
+//! Decides the number of pods and the steps of a scale-down: departing brokers are drained, removed from the cluster
+//! and stopped, and then their volumes are deleted. Pure.
 //!
-//! Who belongs to the cluster is what the brokers say. Where none says it, no pod is taken away, unless there can be no cluster yet.
+//! Membership is what the brokers report. If none reports it, no pod is removed, unless no cluster can exist yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,49 +19,49 @@ use crate::{
     names::{self, EMPTIED_ANNOTATION},
 };
 
-/// How many pods there are to be now, and what is to be done about their number.
+/// The desired number of pods right now, and the next scaling step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scale {
-    /// The pods that there are to be now.
+    /// The desired number of pods right now.
     pub(crate) replicas: u32,
     /// What comes next.
     pub(crate) step: Step,
 }
 
-/// What comes next on the way to as many brokers as were asked for.
+/// The next step towards the requested number of brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Nothing.
     None,
-    /// This broker is to be emptied, or to have its share again.
+    /// Start or cancel the drain of a broker.
     Tell {
-        /// Which.
+        /// The broker's ordinal.
         ordinal: u32,
-        /// Whether it is to be emptied.
+        /// Whether to drain it.
         draining: bool,
     },
-    /// These brokers still hold so many shards.
+    /// Wait for these brokers, each with the number of shards that it still holds.
     Wait(Vec<(u32, u32)>),
-    /// This broker holds nothing: it is to be taken out of the cluster.
+    /// This broker holds nothing: remove it from the cluster.
     Remove(u32),
-    /// The volume of a broker that was taken out, or never came in, is to go.
+    /// Delete the volume of a broker that was removed, or never joined.
     Clear(u32),
-    /// That of this one stays, as its broker does after all: it is marked as if it were to go.
+    /// Remove the deletion mark from this broker's volume, because the broker stays after all.
     Unmark(u32),
-    /// So is that of a broker that is to come in again with another one, and its pod.
+    /// Delete the volume and pod of a broker that will rejoin with a new volume.
     Renew(u32),
-    /// The StatefulSet is to make claims of another size: it is made anew, and its pods run on.
+    /// Recreate the StatefulSet with another claim size; its pods keep running.
     Retemplate,
-    /// What comes next has to wait, for this.
+    /// The next step has to wait, for this reason.
     Await(String),
-    /// Volumes cannot be as small as that, or not now. Where a broker is being emptied, it is to have its share again.
+    /// Volumes cannot shrink to that size, at least not now. A drain in progress is cancelled.
     TooFull {
         /// Why not, and what to do.
         why: String,
         /// Who is being emptied.
         undo: Option<u32>,
     },
-    /// So few brokers cannot be. Where one is being emptied, it is to have its share again.
+    /// The cluster cannot have so few brokers. A drain in progress is cancelled.
     Refused {
         /// Why not, and what to do.
         why: String,
@@ -72,15 +72,16 @@ pub(crate) enum Step {
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     let mut scale = unclaimed::heed(cluster, observed, by_members(cluster, observed));
-    // Nothing puts these right later: one that has left is not marked again, and a mark that stays may be a member's.
+    // Mistakes in these steps are never corrected: a removed broker is not marked again, and a leftover mark may be a
+    // member's.
     if observed.may_view_be_old() && matches!(scale.step, Step::Unmark(_) | Step::Clear(_) | Step::Renew(_)) {
         scale.step = Step::Await("volumes wait until a broker that serves says who belongs to the cluster".to_owned());
     }
-    // Room is not asked about again once these are begun.
+    // Disk space is not checked again once these steps have begun.
     if matches!(scale.step, Step::Tell { draining: true, .. } | Step::Retemplate) && volumes::is_use_unknown(observed) {
         scale.step = Step::Await("room is not known until a broker that has its shards answers".to_owned());
     }
-    // Who came in since is missing from it. One that names no leader is not gone by anyway.
+    // A stale view lacks brokers that joined since. A view without a leader is not used anyway.
     let names_leader = observed.view.as_ref().is_some_and(|view| view.catalogue_leader.is_some());
     if observed.may_view_be_old() && names_leader && cluster.replicas > 0 {
         scale.replicas = scale.replicas.max(observed.pods_to_keep());
@@ -94,7 +95,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     scale
 }
 
-/// What follows from who belongs to the cluster, and who is to.
+/// Decides from the current and the desired membership.
 fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
     if stopping::is_asked_for(cluster, observed) {
@@ -104,9 +105,9 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     if crate::model::Flaw::ScaleAtOnce.is_set() {
         return Scale { replicas: wanted, step: Step::None };
     }
-    // A broker that hears nothing of the catalogue's leader may know of the past only.
+    // A broker without contact to the catalogue's leader may have stale information.
     let Some(view) = observed.view.as_ref().filter(|view| majority::is_catalogue_led(view)) else {
-        // Those beyond the number may have the room that one below it needs, for which forming waits.
+        // Pods beyond `replicas` may occupy capacity needed by a lower ordinal, which forming waits for.
         if unformed::is_nothing_begun(observed) {
             return Scale { replicas: wanted, step: Step::None };
         }
@@ -134,9 +135,9 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
         let step = going_volumes::heed(cluster, observed, view, Purpose::SmallerVolumes, step);
         return Scale { replicas: started(brokers), step: clear(observed, &members).unwrap_or(step) };
     }
-    // Before room is asked about, as a refusal for that takes no drain back.
+    // Do this before the disk space check, because a refusal for lack of space undoes no drain.
     let step = step(wanted, view).map(|it| going_volumes::heed(cluster, observed, view, Purpose::FewerBrokers, it));
-    // Only before one is emptied: what moves is there twice for a while.
+    // Check only before a drain starts: moving data exists twice for a while.
     let step = match (step, room::no_room(wanted, observed, &members)) {
         (Some(Step::Tell { draining: true, .. }), Some(why)) => Some(Step::Refused { why, undo: None }),
         (step, _) => step.or_else(|| clear(observed, &members)),
@@ -155,19 +156,21 @@ pub(super) fn runs_on(observed: &Observed, ordinal: u32) -> bool {
     observed.pods.get(&ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
 }
 
-/// The volumes that stay, or can be made to: one that was deleted lasts as long as its pod runs on, and no other pod gets it.
+/// The volumes that survive, or can be kept alive: a deleted one lasts while its pod keeps running, and no other pod
+/// can mount it.
 fn kept(observed: &Observed) -> impl Iterator<Item = (&u32, &PersistentVolumeClaim)> {
     let claims = observed.claims.iter();
     claims.filter(move |(ordinal, claim)| claim.metadata.deletion_timestamp.is_none() || runs_on(observed, **ordinal))
 }
 
-/// As many brokers as there are volumes for that hold something.
+/// The number of brokers needed to cover all volumes that hold data.
 fn held<'a>(claims: impl Iterator<Item = (&'a u32, &'a PersistentVolumeClaim)>) -> u32 {
     claims.filter(|(_, claim)| !is_emptied(claim)).map(|(ordinal, _)| ordinal + 1).max().unwrap_or_default()
 }
 
-/// As many brokers as there are marked volumes for, while their cluster looks for a majority. A volume is marked before its broker
-/// leaves, which votes in the catalogue until then. One that did leave counts for nobody, and is stopped when a broker says so.
+/// The number of brokers needed to cover all marked volumes, while their cluster seeks a majority. A volume is marked
+/// before its broker leaves, and until then the broker votes in the catalogue. One that did leave is ignored by all,
+/// and is stopped once a broker reports that.
 fn may_still_vote(observed: &Observed) -> u32 {
     let answers = || observed.brokers.values().flatten();
     if answers().any(|node| node.phase == Phase::Serving) {
@@ -180,7 +183,8 @@ fn may_still_vote(observed: &Observed) -> u32 {
     marked.map(|(ordinal, _)| ordinal + 1).max().unwrap_or_default()
 }
 
-/// How many brokers have Services of their own while none runs: those whose volumes wait, as clients know them by the addresses.
+/// How many brokers keep their own Services while none runs: those whose volumes remain, because clients know their
+/// addresses.
 pub(crate) fn led_to_while_stopped(claims: &BTreeMap<u32, PersistentVolumeClaim>) -> u32 {
     #[cfg(test)]
     if crate::model::Flaw::HideStopped.is_set() {
@@ -189,7 +193,7 @@ pub(crate) fn led_to_while_stopped(claims: &BTreeMap<u32, PersistentVolumeClaim>
     held(claims.iter())
 }
 
-/// What comes next about brokers that are to go, or are to stay after all.
+/// The next step for brokers that are leaving, or that stay after all.
 fn step(wanted: u32, view: &ClusterStatus) -> Option<Step> {
     if let Some(node) = view.nodes.iter().find(|node| node.ordinal < wanted && node.draining) {
         return Some(Step::Tell { ordinal: node.ordinal, draining: false });
@@ -197,11 +201,11 @@ fn step(wanted: u32, view: &ClusterStatus) -> Option<Step> {
     take_out(wanted, view)
 }
 
-/// What comes next about the members beyond so many brokers.
+/// The next step for members with an ordinal of `brokers` or higher.
 pub(super) fn take_out(brokers: u32, view: &ClusterStatus) -> Option<Step> {
     let mut surplus: Vec<&NodeView> = view.nodes.iter().filter(|node| node.ordinal >= brokers).collect();
     surplus.sort_by_key(|node| std::cmp::Reverse(node.ordinal));
-    // All at once: what moves off the last one must not go to one that is to go as well.
+    // Drain all at once, so that shards do not move from the last broker to one that is also leaving.
     if let Some(node) = surplus.iter().find(|node| !node.draining) {
         return Some(Step::Tell { ordinal: node.ordinal, draining: true });
     }
@@ -223,9 +227,8 @@ fn clear(observed: &Observed, members: &BTreeSet<u32>) -> Option<Step> {
     clear.map(|(ordinal, _)| Step::Clear(*ordinal))
 }
 
-/// A volume of this ordinal or a later one, which was made for a broker that never came in and that nobody asks for any more.
-/// Only where the brokers that there are to be have all that there is: what they say is of now then, and not of a time before
-/// somebody came in.
+/// Finds a volume at ordinal `first` or higher whose broker never joined and is no longer requested. Acts only if the
+/// wanted brokers have all the data: then their view is current, and does not predate a join.
 fn clear_unused(wanted: u32, first: u32, observed: &Observed, view: &ClusterStatus) -> Option<Step> {
     #[cfg(test)]
     if crate::model::Flaw::LeaveVolumes.is_set() {
@@ -240,7 +243,7 @@ fn clear_unused(wanted: u32, first: u32, observed: &Observed, view: &ClusterStat
     unused.filter(|_| is_whole).map(|(ordinal, _)| Step::Clear(*ordinal))
 }
 
-/// Why there cannot be so few brokers.
+/// Why the cluster cannot scale down that far.
 fn refusal(cluster: &Cluster, view: &ClusterStatus, needed: u32) -> Option<String> {
     let most = most_mirrors(view.shards.iter().filter(|shard| !shard.removable));
     (needed > cluster.replicas && most > cluster.replicas).then(|| {
@@ -263,7 +266,7 @@ pub(crate) fn is_emptied(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(EMPTIED_ANNOTATION)
 }
 
-/// How far it is, as a sentence.
+/// Describes the progress of the drain.
 pub(crate) fn progress(cluster: &Cluster, observed: &Observed, waits: &[(u32, u32)]) -> String {
     let names = waits.iter().map(|(ordinal, shards)| {
         let name = names::pod(&cluster.name, *ordinal);

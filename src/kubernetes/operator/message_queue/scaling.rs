@@ -1,4 +1,4 @@
-//! What is done about the number of brokers: one is emptied, one is taken out of its cluster, a volume goes.
+//! Carries out scaling steps: drains a broker, removes it from its cluster, deletes a volume.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use crate::{
     names::{self, EMPTIED_ANNOTATION},
 };
 
-/// Does what comes next, and gives why the brokers refuse it, where they do. What they cannot do just now is tried again.
+/// Carries out the next step, and returns the brokers' reason if they refuse it. Temporary failures are retried.
 pub(crate) async fn carry_out(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -51,7 +51,7 @@ pub(crate) async fn carry_out(
         }
         Step::Unmark(ordinal) => mark(resource, observed, *ordinal, None, context).await.map(|()| None),
         Step::Renew(ordinal) => {
-            // The claim first: it goes as soon as its pod does, and the next pod waits for another one.
+            // Delete the claim first: it disappears with its pod, and the next pod waits for a new claim.
             clear(resource, observed, *ordinal, ("VolumeDeleted", EMPTY), context).await?;
             stop(resource, observed, *ordinal, context).await.map(|()| None)
         }
@@ -59,10 +59,10 @@ pub(crate) async fn carry_out(
     }
 }
 
-/// Why the volume of a broker goes that was taken out, or never came in.
+/// The reason for deleting the volume of a broker that was removed, or never joined.
 const EMPTY: &str = "its broker holds nothing, and is none of the cluster";
 
-/// Gives up a volume that went with its machine: its broker comes in as a new one, and the others fill it.
+/// Gives up a volume that was lost with its machine. Its broker joins as a new node and catches up from the others.
 pub(crate) async fn give_up(
     resource: &MessageQueue,
     observed: &Observed,
@@ -74,7 +74,7 @@ pub(crate) async fn give_up(
     stop(resource, observed, ordinal, context).await
 }
 
-/// A broker that serves, and is not the one that is spoken of.
+/// Returns a client for a serving broker other than `ordinal`.
 fn another(observed: &Observed, ordinal: u32) -> Result<Option<AdminClient>, ReconcileError> {
     match serving(observed).into_iter().find(|serving| *serving != ordinal) {
         Some(other) => client(observed, other),
@@ -120,8 +120,8 @@ async fn remove(
 ) -> Result<Option<String>, ReconcileError> {
     let (Some(client), Some(view)) = (another(observed, ordinal)?, &observed.view) else { return Ok(None) };
     let name = names::pod(&cluster.name, ordinal);
-    // Before it is done: a volume that is marked goes only when its broker is none any more, but with one that is not marked a
-    // broker could be started again.
+    // Mark before removing: a marked volume is deleted only once its broker is no longer a member, but an unmarked one
+    // could be used to start the broker again.
     if !leaves_volumes() {
         mark(resource, observed, ordinal, Some(&view.cluster_id), context).await?;
     }
@@ -137,7 +137,7 @@ async fn remove(
     Ok(None)
 }
 
-/// The volume of a broker that was taken out stays: only as a flaw of the model.
+/// Whether a removed broker's volume is kept. True only as an injected flaw in the model.
 #[cfg(not(test))]
 fn leaves_volumes() -> bool {
     false
@@ -148,8 +148,8 @@ fn leaves_volumes() -> bool {
     crate::model::Flaw::LeaveVolumes.is_set()
 }
 
-/// Marks the volume of a broker that is emptied and leaves this cluster, or takes the mark off again. Only in the state in
-/// which its claim was read: a later one of that name may hold anything, and would be deleted for the mark.
+/// Marks or unmarks the volume of a drained broker that is leaving the cluster. Patches only the claim version that was
+/// read: a later claim of that name may hold anything, and the mark would get it deleted.
 async fn mark(
     resource: &MessageQueue,
     observed: &Observed,
@@ -166,7 +166,7 @@ async fn mark(
     }
 }
 
-/// Stops the pod of a broker that was taken out: this pod, and no other of its name.
+/// Deletes the pod of a removed broker, but never another pod of the same name.
 async fn stop(
     resource: &MessageQueue,
     observed: &Observed,
@@ -191,8 +191,8 @@ async fn stop(
     }
 }
 
-/// Deletes the StatefulSet and nothing that is its own; the next reconcile makes it again, with claims of another size,
-/// which nobody can change in one that is there.
+/// Deletes the StatefulSet and orphans its dependents. The next reconcile recreates it with another claim size, which
+/// is immutable in an existing StatefulSet.
 async fn retemplate(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -204,7 +204,8 @@ async fn retemplate(
         return Ok(());
     };
     check_next(cluster, observed, set, plan, context).await?;
-    // Not at the look that writes the owner: the resource may have been deleted with `--cascade=orphan` since it was read.
+    // Do not delete in the reconcile that writes the owner: the resource may have been deleted with `--cascade=orphan`
+    // since it was read.
     if !second_owner::give(cluster, observed, &PatchParams::default(), context).await? {
         return Ok(());
     }
@@ -227,8 +228,8 @@ async fn retemplate(
     }
 }
 
-/// Asks whether another StatefulSet can take the place of this one: without any no pod comes back, and one with claims of
-/// another size would be deleted in its turn.
+/// Checks that a new StatefulSet can replace this one. Without one no pod comes back, and one with the wrong claim size
+/// would be deleted in turn.
 async fn check_next(
     cluster: &Cluster,
     observed: &Observed,
@@ -239,9 +240,9 @@ async fn check_next(
     let what = format!("the next StatefulSet {}", set.name_any());
     let size = match admitted_next(cluster, plan, context).await {
         Ok(next) => claim_size(&next),
-        // No volume could ever be made smaller.
+        // Otherwise no volume could ever shrink.
         Err(error) if takes_no_dry_run(&error) => return Ok(()),
-        // The next one gets the place of this one. Quotas are asked last: no policy has refused it.
+        // The next StatefulSet takes over this one's quota. Quotas are checked last, so no policy refused it.
         Err(kube::Error::Api(status)) if status.message.contains("requested: count/statefulsets") => return Ok(()),
         Err(source) => return Err(ReconcileError::Write { what, source }),
     };
@@ -259,7 +260,7 @@ async fn check_next(
     })
 }
 
-/// Deletes the volume of a broker, for this reason: this claim, and no other of its name.
+/// Deletes a broker's claim for the given reason, but never another claim of the same name.
 async fn clear(
     resource: &MessageQueue,
     observed: &Observed,
@@ -270,7 +271,7 @@ async fn clear(
     let claim = observed.claims.get(&ordinal).filter(|claim| claim.metadata.deletion_timestamp.is_none());
     let Some(claim) = claim else { return Ok(()) };
     let name = claim.name_any();
-    // One that had no volume may have got one since, which holds anything.
+    // A claim without a volume may have been bound since, to a volume that could hold anything.
     let resource_version = claim.resource_version().filter(|_| !has_volume(claim));
     let preconditions = Preconditions { uid: claim.uid(), resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };

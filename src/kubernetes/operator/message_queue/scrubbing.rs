@@ -1,5 +1,6 @@
-//! Brokers whose scrubbing stands at a fault. Such a one counts as in sync, and ends when it fills a new volume from that place:
-//! of three mirrors one is left then. So the volumes of the others are kept. Its own may go, which is the cure. Pure.
+//! Brokers whose scrubbing has stopped at a fault. Such a broker counts as in sync, but exits when it reads the damaged
+//! data to fill a new volume, which leaves one of three mirrors. So the other brokers' volumes are kept. Its own may be
+//! deleted, which is the fix. Pure.
 
 use ferrymq_api::Cluster;
 
@@ -8,30 +9,31 @@ use crate::{
     names,
 };
 
-/// The brokers that tell of a fault, each with its shard.
+/// The brokers that report a fault, each with the affected shard.
 fn faults(observed: &Observed) -> impl Iterator<Item = (u32, u32)> + '_ {
     observed.brokers.keys().filter_map(|ordinal| Some((*ordinal, observed.node(*ordinal)?.faulty_shard?)))
 }
 
-/// Whether this broker tells of a fault.
+/// Whether broker `ordinal` reports a fault.
 pub(super) fn is_faulty(observed: &Observed, ordinal: u32) -> bool {
     faults(observed).any(|(other, _)| other == ordinal)
 }
 
-/// Whether another broker than this one tells of a fault.
+/// Whether a broker other than `ordinal` reports a fault.
 pub(super) fn is_another_faulty(observed: &Observed, ordinal: u32) -> bool {
     faults(observed).any(|(other, _)| other != ordinal)
 }
 
-/// Whether a broker is to run on for the fault of another one, as its volume would go with its pod. Not one that cannot start as
-/// it is: it would stay away for good, as the faulty one does not set its data aside before every mirror is in sync.
+/// Whether a broker must keep running because another has a fault and its own volume would disappear with its pod.
+/// False if it cannot start as it is: it would stay down for good, because the faulty broker does not set its data
+/// aside until every mirror is in sync.
 pub(super) fn keeps_running(observed: &Observed, ordinal: u32) -> bool {
     going_volumes::goes(observed, ordinal)
         && is_another_faulty(observed, ordinal)
         && !observed.pods.get(&ordinal).is_some_and(trouble::cannot_start)
 }
 
-/// What was found, and what to do; nothing where no broker tells of a fault.
+/// Describes the faults and what to do, or returns `None` if no broker reports one.
 pub(super) fn found(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let places: Vec<String> = faults(observed)
         .map(|(ordinal, shard)| format!("{} (shard {shard})", names::pod(&cluster.name, ordinal)))
@@ -45,7 +47,7 @@ pub(super) fn found(cluster: &Cluster, observed: &Observed) -> Option<String> {
     })
 }
 
-/// Why nobody is told to give up the volume of this broker.
+/// Why users must not be advised to give up this broker's volume.
 pub(super) fn keeps_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     found(cluster, observed).filter(|_| is_another_faulty(observed, ordinal))
 }

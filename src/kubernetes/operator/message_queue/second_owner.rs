@@ -1,5 +1,6 @@
-//! The `MessageQueue` as a second owner of its brokers' pods, while their StatefulSet is made anew: Kubernetes takes them away
-//! with it then, or leaves them with all else, whatever the operator does. See docs/decisions/0050-pods-between-statefulsets.md.
+//! Makes the `MessageQueue` a second owner of its broker pods while their StatefulSet is recreated. Kubernetes then
+//! deletes them with the resource, or orphans them with everything else, whatever the operator does. See
+//! docs/decisions/0050-pods-between-statefulsets.md.
 
 use ferrymq_api::Cluster;
 use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::OwnerReference};
@@ -16,14 +17,14 @@ use crate::{
     objects::controller,
 };
 
-/// Gives the StatefulSet's pods that owner. Returns whether all had it when they were read.
+/// Adds the second owner to the StatefulSet's pods. Returns whether all already had it when they were read.
 pub(super) async fn give(
     cluster: &Cluster,
     observed: &Observed,
     parameters: &PatchParams,
     context: &Context,
 ) -> Result<bool, ReconcileError> {
-    // No StatefulSet takes a pod that somebody else controls.
+    // A StatefulSet does not adopt a pod that has another controller.
     let owner = OwnerReference { controller: None, ..build::owner(cluster) };
     let mut all_had_it = true;
     for pod in controlled(observed) {
@@ -37,9 +38,10 @@ pub(super) async fn give(
     Ok(all_had_it)
 }
 
-/// Takes it off the pods of a StatefulSet that stays: whoever deletes that one means them to stop.
+/// Removes the second owner from the pods of a StatefulSet that stays: whoever deletes that StatefulSet intends them to
+/// stop.
 pub(super) async fn take_off(cluster: &Cluster, observed: &Observed, context: &Context) -> Result<(), ReconcileError> {
-    // A snapshot may be of before the StatefulSet was deleted.
+    // A snapshot may predate the StatefulSet's deletion.
     if observed.is_kept || observed.stateful_set.as_ref().is_none_or(|set| set.metadata.deletion_timestamp.is_some()) {
         return Ok(());
     }
@@ -53,8 +55,8 @@ pub(super) async fn take_off(cluster: &Cluster, observed: &Observed, context: &C
     Ok(())
 }
 
-/// The pods that the StatefulSet controls, and that do not go anyway. Any other would go for an owner that it gets just after
-/// that was deleted with `--cascade=orphan`.
+/// Returns the pods that the StatefulSet controls and that are not terminating. Any other pod would be
+/// garbage-collected if it got an owner that had just been deleted with `--cascade=orphan`.
 fn controlled(observed: &Observed) -> Vec<&Pod> {
     let pods = observed.pods.values();
     pods.filter(|pod| controller(*pod).is_some() && pod.metadata.deletion_timestamp.is_none()).collect()
@@ -64,7 +66,7 @@ fn has_it(pod: &Pod, cluster: &Cluster) -> bool {
     pod.owner_references().iter().any(|owner| owner.uid == cluster.uid)
 }
 
-/// Writes the owners over this very state of a pod, as Kubernetes changes them as well.
+/// Patches a pod's owners. Requires the version that was read, because Kubernetes also changes them.
 async fn write(
     cluster: &Cluster,
     pod: &Pod,
@@ -77,7 +79,7 @@ async fn write(
     let pods = Api::<Pod>::namespaced(context.client.clone(), &cluster.namespace);
     match pods.patch(&name, parameters, &Patch::Merge(&patch)).await {
         Ok(_) => Ok(()),
-        // Its watch tells of that, and it is looked at again.
+        // The watch reports the change, which triggers another reconcile.
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(source) => Err(ReconcileError::Write { what: format!("the owners of Pod {name}"), source }),
     }

@@ -1,6 +1,6 @@
-//! A broker that has set its data aside belongs to no cluster, as an empty one, but its volume may hold the last copy of one. A
-//! cluster that is formed there would fill it, and it would say that what it has set aside may go. See
-//! docs/decisions/0003-a-cluster-is-formed-once.md. Pure.
+//! A broker that has set its data aside belongs to no cluster, like an empty one, but its volume may hold a cluster's
+//! last copy. A newly formed cluster would fill it, and the broker would then report that the set-aside data can be
+//! deleted. See docs/decisions/0003-a-cluster-is-formed-once.md. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use ferrymq_api::{Cluster, FormationRecord};
 
 use crate::{message_queue::forming::Forming, names};
 
-/// What becomes of a decision that took such brokers for empty.
+/// Corrects a forming decision that treated such brokers as empty.
 pub(super) fn heed(
     cluster: &Cluster,
     recorded: Option<&FormationRecord>,
     brokers: &BTreeMap<u32, NodeStatus>,
     forming: Forming,
 ) -> Forming {
-    // Only members that were written down can prove that nothing was ever formed.
+    // Only recorded members can prove that no cluster was ever formed.
     let knows_members = recorded.is_some_and(|recorded| !recorded.members.is_empty());
     let is_concerned =
         matches!(forming, Forming::DataLost(_)) || (matches!(forming, Forming::Record(_)) && !knows_members);

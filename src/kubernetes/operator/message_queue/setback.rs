@@ -1,5 +1,5 @@
-//! What the API server did not give or take, as a person needs to know it: what it was, who refused, in whose words, and
-//! what to do next. Pure.
+//! Explains a failed API server read or write to the user: what failed, who refused it, the original message, and what
+//! to do next. Pure.
 
 use ferrymq_api::Reason;
 use kube::core::Status;
@@ -9,7 +9,7 @@ use crate::{
     message_queue::trouble::Trouble,
 };
 
-/// The most of the API server's own words that are repeated, in characters.
+/// The maximum number of characters quoted from the API server's message.
 const WORDS: usize = 600;
 
 fn stalling(reason: Reason, message: String) -> Trouble {
@@ -20,7 +20,7 @@ fn passing(reason: Reason, message: String) -> Trouble {
     Trouble { reason, message, stalls: false }
 }
 
-/// What there is to say of an error; nothing where it is no business of anybody's, or the status is what cannot be
+/// Returns the problem to report for an error. `None` if it does not concern users, or if the status itself cannot be
 /// written.
 pub(crate) fn of(error: &ReconcileError) -> Option<Trouble> {
     let (what, verb, source) = match error {
@@ -36,13 +36,14 @@ pub(crate) fn of(error: &ReconcileError) -> Option<Trouble> {
         return Some(passing(Reason::ApiServerTroubled, message));
     };
     if status.message.contains("because it is being terminated") {
-        // The namespace goes, and all of this with it.
+        // The namespace is being deleted, with everything in it.
         return None;
     }
     Some(refused(what, verb, status))
 }
 
-/// A refusal by its code and its words: Kubernetes' API conventions, "HTTP status codes"; a webhook may give any code.
+/// Classifies a refusal by its code and message (Kubernetes API conventions, "HTTP status codes"). A webhook may return
+/// any code.
 fn refused(what: &str, verb: &str, status: &Status) -> Trouble {
     let said = words(&status.message);
     if let Some(policy) = policy(&status.message) {
@@ -56,7 +57,7 @@ fn refused(what: &str, verb: &str, status: &Status) -> Trouble {
             Reason::QuotaExceeded,
             format!("a quota of the namespace does not allow {what}: {said}; raise it (`kubectl get resourcequota`)"),
         ),
-        // Of a claim whose class has no `allowVolumeExpansion`.
+        // The claim's class lacks `allowVolumeExpansion`.
         403 if status.message.contains("must support resize") => stalling(
             Reason::VolumeGrowthRefused,
             format!("its storage class lets no volume grow: {said}; set storage.size back, or let the class allow it"),
@@ -91,7 +92,7 @@ fn refused(what: &str, verb: &str, status: &Status) -> Trouble {
     }
 }
 
-/// Which policy of admission spoke, where one did.
+/// Returns the admission policy that denied the request, if any.
 fn policy(message: &str) -> Option<String> {
     let named = |before: &str, quote: char| {
         let (_, after) = message.split_once(before)?;
@@ -106,7 +107,7 @@ fn policy(message: &str) -> Option<String> {
     named("ValidatingAdmissionPolicy '", '\'').map(|name| format!("ValidatingAdmissionPolicy {name}"))
 }
 
-/// The words of another, on one line, of bearable length, without an end of their own.
+/// Prepares a message for quoting: one line, bounded length, no final punctuation.
 fn words(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match line.char_indices().nth(WORDS) {

@@ -1,6 +1,6 @@
-//! Volumes that are to be smaller. No volume shrinks, so one broker at a time is emptied, leaves its cluster, and comes in
-//! again with a smaller one; where none can be emptied, as each mirror needs a broker of its own, one more broker helps out
-//! meanwhile. Pure.
+//! Replaces volumes with smaller ones. A volume cannot shrink, so one broker at a time is drained, leaves its cluster,
+//! and rejoins with a smaller volume. If none can be drained, because each mirror needs its own broker, a temporary
+//! helper broker is added. Pure.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::{
     names,
 };
 
-/// What comes next, and how many brokers there are to be for it.
+/// Returns the number of brokers needed for the next step, and that step.
 pub(crate) fn next(
     cluster: &Cluster,
     observed: &Observed,
@@ -30,8 +30,8 @@ pub(crate) fn next(
 ) -> Option<(u32, Step)> {
     let wanted = cluster.replicas;
     let needed = pods_for(members);
-    // It has left its cluster, and its pod still runs with the old volume. The last one goes as in any other scale-down.
-    // Where fewer brokers are asked for by now, its place can be that of the one that helps out, which is waited for.
+    // A broker that has left the cluster, but whose pod still runs on the old volume. The last one is removed as in any
+    // scale-down. If fewer brokers are requested by now, its ordinal may be the helper's, which is waited for.
     let left = observed
         .claims
         .range(..=wanted)
@@ -53,7 +53,7 @@ pub(crate) fn next(
     if let Some(why) = does_not_fit(cluster, observed, &size, &large) {
         return Some((wanted, Step::TooFull { why, undo: draining(view, wanted) }));
     }
-    // Also of shards that could go: smaller volumes are no reason to raise the cluster's level.
+    // Count removable shards too: smaller volumes are no reason to raise the cluster's level.
     let helper = wanted <= most_mirrors(view.shards.iter());
     let brokers = if helper { wanted + 1 } else { wanted };
     if draining(view, wanted).is_none()
@@ -63,21 +63,21 @@ pub(crate) fn next(
     }
     // New claims are made by the StatefulSet's template.
     if template_size(observed).is_some_and(|template| template != size.bytes) {
-        // Of a claim without a note, only this template tells that more was asked for.
+        // For a claim without the size annotation, only this template shows that more was requested.
         if large.iter().any(|ordinal| observed.claims.get(ordinal).and_then(asked_size::noted).is_none()) {
             let why = format!("{} wait until their size is noted on them", volumes_of(cluster, &large));
             return Some((wanted, Step::Await(why)));
         }
         return Some((wanted, Step::Retemplate));
     }
-    // One that was to go is the help that is needed: it goes afterwards. One that does not answer is none, nor one whose
-    // claim is deleted: it goes now, as in any other scale-down, and a new one comes.
+    // A broker that was leaving can act as the helper and leave afterwards. If it is unreachable or its claim is
+    // deleted, it leaves now, as in any scale-down, and a new one is added.
     let goes = view.nodes.iter().find(|node| node.draining && (wanted..brokers).contains(&node.ordinal));
     if let Some(node) = goes {
         let helps = node.reachable && !going_volumes::is_deleted(observed, node.ordinal);
         return helps.then_some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
     }
-    // Also while one is being emptied, whose share may be on its way to the one that is away.
+    // This also applies during a drain, whose shards may be moving to the unreachable broker.
     if is_held_up_by_surplus(brokers, view) && no_room_meanwhile(brokers, &large, observed, &size, members).is_none() {
         return take_out(brokers, view).map(|step| (brokers, step));
     }
@@ -88,7 +88,8 @@ pub(crate) fn next(
         return Some((brokers, step));
     }
     let whole = all_in && view.shards.iter().all(|shard| shard.healthy);
-    // One that goes with its pod comes first: no other is emptied onto it. A deleted one before a `Lost` one, which it may fill.
+    // A volume that disappears with its pod goes first, so that nothing is drained onto it. A deleted one precedes a
+    // `Lost` one, which it may be drained onto.
     let going = large.iter().filter(|ordinal| going_volumes::goes(observed, **ordinal));
     let going = going.min_by_key(|ordinal| !going_volumes::is_deleted(observed, **ordinal));
     let step = match going.or(large.last()).filter(|_| whole) {
@@ -98,8 +99,9 @@ pub(crate) fn next(
     Some((brokers, step))
 }
 
-/// Whether so many brokers are all there to take the share of a member beyond them that is away. That one goes first, as shards
-/// may never have all of their mirrors with it. Never the one that helps out: it would be emptied and filled at each restart.
+/// Whether the first `brokers` brokers are all reachable and can take the shards of an unreachable member beyond them.
+/// That member is removed first, because with it shards may never have all their mirrors. This never applies to the
+/// helper, which would be drained and refilled at every restart.
 fn is_held_up_by_surplus(brokers: u32, view: &ClusterStatus) -> bool {
     let answers = |ordinal: u32| view.nodes.iter().any(|node| node.ordinal == ordinal && node.reachable);
     (0..brokers).all(answers) && view.nodes.iter().any(|node| node.ordinal >= brokers && !node.reachable)
@@ -110,9 +112,9 @@ fn draining(view: &ClusterStatus, wanted: u32) -> Option<u32> {
     view.nodes.iter().find(|node| node.draining && node.ordinal < wanted).map(|node| node.ordinal)
 }
 
-/// Whether one of so many brokers is refused its claim, or a volume for it, and the template has a size that is not asked for any
-/// more: a quota, a `LimitRange` or the storage may allow the one that is. That must have room for what the brokers have, as
-/// the new volume is filled with it.
+/// Whether one of the first `brokers` brokers is refused a claim or a volume, while the template has a size that is no
+/// longer requested. A quota, a `LimitRange` or the storage may allow the requested size. That size must fit the
+/// brokers' data, because the new volume is filled with it.
 pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, brokers: u32) -> bool {
     let Some(size) = template_size(observed) else { return false };
     let lacks_claim = observed.pod_refusal.as_ref().is_some_and(|why| !why.contains(CLAIM_GOES))
@@ -131,8 +133,8 @@ pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, broker
     size != wanted.bytes && does_not_fit(cluster, observed, &wanted, &large).is_none()
 }
 
-/// Whether a broker that does not answer may have too much on its large volume: it counts as the fullest. Where there is none to go
-/// by, it is waited for, unless it has no pod, which it may get only from the next StatefulSet.
+/// Whether an unresponsive broker may hold too much on its large volume; it counts as the fullest. If no broker can
+/// serve as the estimate, it is waited for, unless it has no pod, which only the next StatefulSet may give it.
 fn may_not_fit_unheard(observed: &Observed, size: &Size, large: &[u32]) -> bool {
     let is_silent =
         |ordinal: &u32| observed.claims.get(ordinal).is_some_and(|claim| is_unheard(observed, *ordinal, claim));
@@ -143,8 +145,8 @@ fn may_not_fit_unheard(observed: &Observed, size: &Size, large: &[u32]) -> bool 
     large.iter().any(is_silent) && fullest > volumes::room(volumes::usable(size, observed))
 }
 
-/// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown can wait
-/// (`outgrown.rs`), as its claims grow too; of this one it is not known that they can.
+/// Whether the template was made to shrink volumes below the size that is now requested. An outgrown template can wait
+/// (`outgrown.rs`), because its claims expand too; for this one, it is unknown whether they can.
 pub(super) fn is_template_left_over(cluster: &Cluster, observed: &Observed) -> bool {
     template(observed).is_some_and(|template| template.annotations().contains_key(names::SHRINKS_ANNOTATION))
         && template_size(observed).is_some_and(|size| size < volumes::wanted(cluster, observed).bytes)
@@ -154,9 +156,10 @@ fn template_size(observed: &Observed) -> Option<u64> {
     volumes::requested(template(observed)?)
 }
 
-/// Why smaller volumes cannot be.
+/// Why the volumes cannot shrink to `size`.
 fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u32]) -> Option<String> {
-    // What a file system takes of a small volume cannot be told from a large one. On disks that are shared no size counts.
+    // A small volume's file system overhead cannot be inferred from a large one. On shared disks the size is
+    // irrelevant.
     if size.bytes < volumes::LEAST_SIZE_BYTES && large.iter().any(|it| volumes::own_disk(observed, *it).is_some()) {
         return Some(volumes::below_least(size));
     }
@@ -178,8 +181,8 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
     })
 }
 
-/// Why those of so many brokers that have large volumes cannot be emptied in turn: the others have all that there is meanwhile.
-/// Members beyond these are no room, as they are to go, and may be being emptied already.
+/// Why the brokers with `large` volumes cannot be drained in turn, given that the rest of the first `brokers` brokers
+/// must hold all data meanwhile. Members beyond those add no space: they are leaving, and may already be draining.
 fn no_room_meanwhile(
     brokers: u32,
     large: &[u32],
@@ -200,7 +203,7 @@ fn no_room_meanwhile(
     })
 }
 
-/// How far it is, as a sentence.
+/// Describes the progress of the replacement.
 pub(crate) fn progress(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let size = volumes::wanted(cluster, observed);
     let mut large = asked_size::lowered(&size, observed);

@@ -1,6 +1,6 @@
-//! What Kubernetes had of clusters when it was read last, as long as no watch has told of a change: a cluster at rest costs
-//! the API server nothing. Only what is calm is kept; what is on its way somewhere is read anew each time. Nothing is
-//! taken away by a snapshot: a plan that would do so is made again from what is read anew.
+//! Caches each cluster's Kubernetes state until a watch reports a change, so that an idle cluster costs the API server
+//! nothing. Only steady state is cached; a cluster in transition is read every time. Nothing is removed on the basis of
+//! a snapshot: such a plan is recomputed from a fresh read.
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::message_queue::dereference::Observed;
 
-/// How long a snapshot is good for, should a watch have told nothing.
+/// How long a snapshot stays valid if no watch reports a change.
 const GOOD_FOR: Duration = Duration::from_secs(300);
 
 /// Snapshots by cluster.
@@ -23,31 +23,31 @@ pub(crate) struct Snapshots(Mutex<HashMap<ObjectRef<MessageQueue>, Entry>>);
 
 #[derive(Default)]
 struct Entry {
-    /// Changes that watches have told of.
+    /// The number of changes that watches have reported.
     changes: u64,
     kept: Option<(Instant, Observed)>,
 }
 
-/// How many changes there had been when a reading began.
+/// The change count at the start of a read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Began(u64);
 
 impl Snapshots {
-    /// A watch has told of a change.
+    /// Invalidates the snapshot because a watch reported a change.
     pub(crate) fn touched(&self, cluster: &ObjectRef<MessageQueue>) {
         if let Some(entry) = self.all().get_mut(cluster) {
             (entry.changes, entry.kept) = (entry.changes + 1, None);
         }
     }
 
-    /// What was read last, where nothing has changed since.
+    /// Returns the snapshot, if nothing has changed since it was read.
     pub(crate) fn get(&self, cluster: &ObjectRef<MessageQueue>) -> Option<Observed> {
         let all = self.all();
         let (at, observed) = all.get(cluster)?.kept.as_ref()?;
         (at.elapsed() < GOOD_FOR).then(|| observed.clone())
     }
 
-    /// Reading begins: what changes from now on may not be in what is read.
+    /// Marks the start of a read. Later changes may be missing from its result.
     pub(crate) fn begin(&self, cluster: &ObjectRef<MessageQueue>) -> Began {
         Began(self.all().entry(cluster.clone()).or_default().changes)
     }
@@ -59,7 +59,7 @@ impl Snapshots {
         }
     }
 
-    /// The cluster is gone, or something was done to it that watches have yet to tell of.
+    /// Drops the snapshot: the cluster is gone, or was changed in a way that watches have not reported yet.
     pub(crate) fn forget(&self, cluster: &ObjectRef<MessageQueue>) {
         self.all().remove(cluster);
     }

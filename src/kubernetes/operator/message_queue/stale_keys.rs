@@ -1,5 +1,5 @@
-//! Keys of a Secret for clients that the operator wrote for TLS, and wants no more. Applying takes no key away that a Secret was
-//! created with, and a client that finds the authority of before in `ca.crt` trusts no other.
+//! Removes TLS keys that the operator wrote to a client Secret and no longer wants. An apply does not remove keys that
+//! a Secret was created with, and a client that finds the old CA in `ca.crt` trusts no other.
 
 use kube::{
     Api,
@@ -13,8 +13,8 @@ use crate::{
     objects::{entries, of_others},
 };
 
-/// Those that an object has. One that somebody else has written, or written too, is none of them; nor is one that cannot be taken
-/// out, as that refusal would hold up all that is written behind it.
+/// Returns an object's stale keys. Excludes keys that somebody else owns or co-owns, and keys that cannot be removed,
+/// because that refusal would block all later writes.
 pub(crate) fn of(there: &Value, wanted: &Value) -> Vec<&'static str> {
     if wanted["type"] != BINDING_TYPE || there["immutable"] == true {
         return Vec::new();
@@ -27,7 +27,7 @@ pub(crate) fn of(there: &Value, wanted: &Value) -> Vec<&'static str> {
     [AUTHORITIES_KEY, SECURE_PORT_KEY, SECURE_URI_KEY].into_iter().filter(is_stale).collect()
 }
 
-/// Takes them out, where there are any; that is a conflict where the Secret is not as it is given any more.
+/// Removes the stale keys, if any. Fails with a conflict if the Secret has changed from `there`.
 pub(crate) async fn take_out(
     api: &Api<DynamicObject>,
     name: &str,

@@ -1,4 +1,4 @@
-//! What the cluster is, for people and programs: pure, but for the one write at the end.
+//! Computes the cluster's status. Pure, except for the single write at the end.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ use crate::{
     names,
 };
 
-/// The status of a cluster for which something could be done.
+/// The status of a cluster that could be reconciled.
 pub(crate) fn of(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -67,7 +67,8 @@ pub(crate) fn of(
             .into_iter()
             .map(|verdict| {
                 let Verdict { kind, status, reason, message } = verdict;
-                // The time of `Ready` says how long brokers have been away, and the days of a refused stop are not of that.
+                // The transition time of `Ready` shows how long brokers have been down, and must not include the days
+                // of a refused stop.
                 let is_anew = kind == ConditionType::Ready
                     && reason != Reason::ScaleDownRefused
                     && stopping::was_only_refused(resource);
@@ -78,26 +79,28 @@ pub(crate) fn of(
     }
 }
 
-/// The record, with the mirrors that its cluster says it has: one that was found on its volumes keeps those that it was formed
-/// with, whatever the spec says. They never change, so what was recorded stays while no broker tells them.
+/// Returns the record with the mirror count that its cluster reports. A cluster found on its volumes keeps the count
+/// that it was formed with, whatever the spec says. The count never changes, so the recorded value stays while no
+/// broker reports one.
 fn with_told_mirrors(record: FormationRecord, observed: &Observed) -> FormationRecord {
     let view = observed.view.as_ref().filter(|view| view.cluster_id == record.cluster_id);
     let mirrors = view.and_then(|view| view.default_mirrors).map(i32::from).or(record.mirrors);
     FormationRecord { mirrors, ..record }
 }
 
-/// Which state of the credentials the brokers are known to have.
+/// Returns the version of the credentials that the brokers are known to have.
 pub(crate) fn credentials_told(resource: &MessageQueue, observed: &Observed, done: &Done) -> Option<String> {
     let before = resource.status.as_ref().and_then(|status| status.credentials_version.clone());
-    // Where none serves, they may come back with less than they were told: recovered by one that was behind, or on older volumes.
+    // If none serves, they may come back without the update: recovered from a lagging broker, or on older volumes.
     let still_told = before.filter(|_| !act::own_serving(resource, observed).is_empty());
     done.credentials_version.clone().or(still_told)
 }
 
-/// The status of a resource for which nothing can be done. What was known of its brokers stays, but for how many there are: a
-/// deletion goes by that where they were never found. Backups are neither made nor looked at, so of them only what was wrong
-/// stays: its alert is not to end. `Serving` is kept true to what is seen, or two short outages would count as one long one.
-/// Nor is it said any longer that mirrors and volumes are well, or that one can be done without: people stop brokers by that.
+/// The status of a resource that cannot be reconciled. It keeps the last known broker state but updates the count,
+/// which a deletion relies on if the brokers were never found. Backups are neither made nor checked, so only failing
+/// backup conditions stay, to keep their alerts firing. `Serving` stays accurate, or two short outages would count as
+/// one long one. The status no longer says that mirrors and volumes are healthy, or that one is dispensable, because
+/// people stop brokers on that basis.
 pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle: Trouble) -> MessageQueueStatus {
     let Trouble { reason, message, stalls } = obstacle;
     let says = [(ConditionType::Ready, false), (ConditionType::Reconciling, !stalls), (ConditionType::Stalled, stalls)];
@@ -136,8 +139,8 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
     MessageQueueStatus { replicas, ready_replicas: status.ready_replicas.min(replicas), shards: None, ..status }
 }
 
-/// The status of a resource of which the API server does not give what there is. What was known stays; brokers serve
-/// whether the operator sees them or not.
+/// The status of a resource whose state cannot be read from the API server. It keeps the last known state: brokers
+/// serve whether or not the operator sees them.
 pub(crate) fn of_setback(resource: &MessageQueue, setback: &Trouble) -> MessageQueueStatus {
     let known = resource.status.iter().flat_map(|status| &status.conditions);
     let was_told = known.into_iter().any(|condition| condition.type_ == ConditionType::Ready.as_str());
@@ -148,7 +151,7 @@ pub(crate) fn of_setback(resource: &MessageQueue, setback: &Trouble) -> MessageQ
     changed(resource, &says, setback.reason, &setback.message)
 }
 
-/// The status as it was, but for these conditions.
+/// Returns the previous status with the conditions in `says` replaced.
 fn changed(
     resource: &MessageQueue,
     says: &[(ConditionType, bool)],
@@ -166,7 +169,7 @@ fn changed(
     MessageQueueStatus { observed_generation: generation, conditions, ..before }
 }
 
-/// What the cluster was made of, as the broker says that knows of the most progress.
+/// Returns the restore summary from the broker that reports the most progress.
 fn restored(observed: &Observed) -> Option<RestoredSummary> {
     const MOST: usize = 20;
     let views = observed.brokers.values().filter_map(|answer| answer.as_ref().ok()?.restoration.as_ref());
@@ -242,7 +245,7 @@ fn state(observed: &Observed, ordinal: u32, answer: Option<&NodeStatus>) -> Node
     }
 }
 
-/// None while a shard has no leader: only that one counts its messages.
+/// `None` while a shard has no leader, because only the leader counts its messages.
 fn messages(view: &ClusterStatus) -> Option<i64> {
     view.shards.iter().all(|shard| shard.leader.is_some()).then(|| big(view.messages))
 }
@@ -259,7 +262,7 @@ fn shards(view: &ClusterStatus) -> ShardSummary {
     }
 }
 
-/// Whether two statuses say the same, but for numbers that change all the time.
+/// Whether two statuses differ, ignoring counters that change all the time.
 pub(crate) fn differs_but_for_counters(one: &MessageQueueStatus, other: &MessageQueueStatus) -> bool {
     let without = |status: &MessageQueueStatus| {
         let mut status = status.clone();
@@ -273,7 +276,7 @@ pub(crate) fn differs_but_for_counters(one: &MessageQueueStatus, other: &Message
     without(one) != without(other)
 }
 
-/// Writes the status, over the state of the resource that was read and no other.
+/// Writes the status, provided that the resource has not changed since it was read.
 pub(crate) async fn write(
     resource: &MessageQueue,
     status: MessageQueueStatus,

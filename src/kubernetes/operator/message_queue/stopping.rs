@@ -1,4 +1,4 @@
-//! Whether all brokers are stopped where `replicas` is 0: not where their volumes would not outlast that. Pure.
+//! Decides whether `replicas: 0` stops all brokers. It does not if their volumes would not survive that. Pure.
 
 use ferrymq_api::{Cluster, ConditionType, MessageQueue, Reason};
 use kube::ResourceExt;
@@ -13,14 +13,14 @@ use crate::{
     names::{self, MACHINES_STAY_ANNOTATION, REPLICAS_ANNOTATION},
 };
 
-/// The cluster as it is to run. Where a stop of all is refused, its brokers run on, maybe for days, and all else is to go by them
-/// as if they were asked for.
+/// Returns the cluster as it should actually run. If a full stop is refused, its brokers keep running, maybe for days,
+/// and everything else must treat them as requested.
 pub(super) fn as_it_runs(cluster: Cluster, observed: &Observed) -> Cluster {
     let pods = if cluster.replicas == 0 { decide(&cluster, observed).replicas } else { 0 };
     if pods == 0 {
         return cluster;
     }
-    // Not those that have left, or have yet to come in: they may never serve, and nothing is to wait for them.
+    // Exclude brokers that have left or not yet joined: they may never serve, and nothing must wait for them.
     let view = observed.current_view().filter(|view| majority::is_catalogue_led(view));
     let members = view.map_or(pods, |view| pods_for(&view.nodes.iter().map(|node| node.ordinal).collect()));
     // The default of a spec without brokers is one mirror.
@@ -34,34 +34,36 @@ pub(super) fn is_asked_for(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.replicas == 0 || observed.resource.as_ref().is_some_and(|resource| resource.spec.replicas == 0)
 }
 
-/// Whether `Ready` was False only as a stop was refused: no broker was away meanwhile.
+/// Whether `Ready` was False only because a stop was refused, with no broker down meanwhile.
 pub(super) fn was_only_refused(resource: &MessageQueue) -> bool {
     let mut conditions = resource.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|it| it.type_ == ConditionType::Ready.as_str() && it.reason == Reason::ScaleDownRefused.as_str())
 }
 
-/// How many pods there are to be where none is asked for.
+/// Decides the number of pods when the spec asks for none.
 pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
-    // What somebody else has scaled the StatefulSet down to is no stop that has begun.
+    // If somebody else scaled the StatefulSet down, that does not count as a stop in progress.
     let there = observed.pods_to_keep().max(last_written(observed).unwrap_or_default());
     if let Some(why) =
         lost_by_stopping(cluster, observed, there).or_else(|| lost_with_machines(cluster, observed, there))
     {
         return Scale { replicas: there, step: Step::Refused { why, undo: None } };
     }
-    // Nobody is emptied: what the volumes hold waits there.
+    // No broker is drained: the data stays on the volumes.
     Scale { replicas: 0, step: Step::None }
 }
 
-/// How many pods the operator gave the StatefulSet last. An earlier one has not noted that.
+/// The replica count that the operator last wrote to the StatefulSet. Older operators did not record it.
 fn last_written(observed: &Observed) -> Option<u32> {
     let noted: u32 = observed.stateful_set.as_ref()?.annotations().get(REPLICAS_ANNOTATION)?.parse().ok()?;
     Some(noted.min(names::MOST_BROKERS))
 }
 
-/// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
+/// Why a full stop is refused: deleted or `Lost` volumes would disappear together, and the others cannot do without
+/// them.
 fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
-    // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
+    // A broker that is already stopping can be neither kept nor counted on, although it answers during leadership
+    // transfer.
     let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
     let view = observed.current_view();
@@ -79,13 +81,13 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     ))
 }
 
-/// Why the brokers are not all stopped: their volumes may lie on machines, and an autoscaler deletes machines that are empty. A stop
-/// asks no budget, and nothing on a machine tells for certain that it stays, so the owner has to. How the brokers are does not count:
-/// one restart would let the stop through while nobody looks, and a recovery has the last copy to lose.
+/// Why a full stop is refused: volumes may be machine-local, and an autoscaler deletes empty machines. A stop bypasses
+/// the budget, and nothing on a machine proves that it stays, so the owner must confirm that. Broker health is ignored:
+/// otherwise one restart would let the stop through unnoticed, and a recovery could lose the last copy.
 fn lost_with_machines(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
     let said = observed.resource.as_ref().and_then(|resource| resource.annotations().get(MACHINES_STAY_ANNOTATION));
     let machines_stay = said.is_some_and(|said| said == "true");
-    // A stop that has begun is not taken back. Between two StatefulSets only the pods tell of it.
+    // A stop in progress is not undone. While the StatefulSet is recreated, only the pods show that it began.
     let is_to_run =
         there > 0 && (observed.stateful_set.is_some() || (0..there).any(|ordinal| runs_on(observed, ordinal)));
     (observed.volumes_on_machines && is_to_run && !machines_stay).then(|| {

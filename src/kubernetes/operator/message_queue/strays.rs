@@ -1,5 +1,5 @@
-//! What somebody else has put into the template of the brokers' pods. Applying an object takes nothing away that another has
-//! added, and every broker would be restarted for it: so the template is put back as a whole.
+//! Removes foreign additions to the brokers' pod template. An apply does not remove fields that others added, and they
+//! would restart every broker, so the whole template is replaced.
 
 use kube::{
     Api,
@@ -17,8 +17,7 @@ static NOTHING: Value = Value::Null;
 
 const TEMPLATE: &str = "/spec/template";
 
-/// Whether there is something in the template that somebody else wrote, and that is not as it is wanted; or a trial that is
-/// over is still named.
+/// Whether the template has foreign fields that differ from `wanted`, or a finished trial is still annotated.
 pub(crate) fn are_in(there: &Value, wanted: &Value) -> bool {
     let (Some(as_wanted), Some(template)) = (wanted.pointer(TEMPLATE), there.pointer(TEMPLATE)) else { return false };
     if is_tried_left(there, wanted) {
@@ -28,7 +27,8 @@ pub(crate) fn are_in(there: &Value, wanted: &Value) -> bool {
     fields.any(|fields| differ(fields, as_wanted, template, Compared::AsWritten)) && !are_defaults(there, wanted)
 }
 
-/// Whether the annotation of a trial is to go, and applying would leave it: it came with a template that was put back, or a dump.
+/// Whether the trial annotation must go but an apply would leave it, because it came with a replaced template or a
+/// dump.
 fn is_tried_left(there: &Value, wanted: &Value) -> bool {
     let has_it = |entry: &Value| {
         let owned = entry.pointer("/fieldsV1/f:metadata/f:annotations");
@@ -39,13 +39,14 @@ fn is_tried_left(there: &Value, wanted: &Value) -> bool {
         && of_others(there).chain(put_back(there)).any(has_it)
 }
 
-/// Whether putting the template back changed nothing, nor has anything since: the generation is the one of before. What seems to
-/// differ is then what the API server fills in. Who writes a dump of the StatefulSet owns that, and goes on owning it.
+/// Whether replacing the template changed nothing, and nothing changed since: the generation is the same. The apparent
+/// differences are then API server defaults. Whoever writes a dump of the StatefulSet owns those, and keeps owning
+/// them.
 fn are_defaults(there: &Value, wanted: &Value) -> bool {
     annotation(there, PUT_BACK_ANNOTATION) == Some(mark(there, wanted).as_str())
 }
 
-/// Stands for this generation of this StatefulSet, with this template wanted.
+/// Fingerprints the StatefulSet's uid and generation together with the wanted template.
 fn mark(there: &Value, wanted: &Value) -> String {
     let (uid, generation) = (there.pointer("/metadata/uid"), there.pointer("/metadata/generation"));
     fingerprint(&json!([uid, generation, wanted.pointer(TEMPLATE)]))
@@ -55,13 +56,13 @@ fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     object.pointer("/metadata/annotations")?.get(name)?.as_str()
 }
 
-/// Whether the template was put back before. What the operator wrote then is there beside what it applies, and applying takes
-/// nothing of it away when nobody wants it any more: the template is then written as a whole again.
+/// Whether the template was replaced before. The operator owns the fields of that write separately from those that it
+/// applies, so an apply does not remove them once they are unwanted. The whole template is then replaced again.
 pub(crate) fn were_in(there: &Value) -> bool {
     put_back(there).any(|entry| entry.pointer("/fieldsV1/f:spec/f:template").is_some())
 }
 
-/// The entries of `managedFields` for what the operator wrote and did not apply.
+/// Returns the `managedFields` entries of the operator's updates, as opposed to its applies.
 fn put_back(there: &Value) -> impl Iterator<Item = &Value> {
     entries(there).filter(|entry| {
         entry.get("manager").is_some_and(|manager| manager == FIELD_MANAGER)
@@ -69,8 +70,8 @@ fn put_back(there: &Value) -> impl Iterator<Item = &Value> {
     })
 }
 
-/// Whether one of these fields differs. They are written as in Kubernetes' `managedFields`: `f:` and a name, or `k:` and
-/// what an item of a list is known by. As deep as the JSON is, which its parser bounds.
+/// Whether any of `fields` differs. They use the `managedFields` syntax: `f:` and a name, or `k:` and a list item's
+/// key. The recursion is as deep as the JSON, which its parser bounds.
 fn differ(fields: &Value, wanted: &Value, there: &Value, compared: Compared) -> bool {
     let mut deeper = fields.as_object().into_iter().flatten().filter(|(key, _)| *key != ".").peekable();
     if deeper.peek().is_none() {
@@ -89,12 +90,12 @@ fn differ(fields: &Value, wanted: &Value, there: &Value, compared: Compared) -> 
     })
 }
 
-/// The item of a list that has all of this.
+/// Returns the list item that matches all fields of `known_by`.
 fn item<'a>(list: &'a Value, known_by: &Value) -> &'a Value {
     list.as_array().into_iter().flatten().find(|item| is_there(known_by, item)).unwrap_or(&NOTHING)
 }
 
-/// Puts the template back as it is wanted, and nothing else of the spec.
+/// Replaces the template with the wanted one, leaving the rest of the spec alone.
 pub(crate) async fn take_out(
     api: &Api<DynamicObject>,
     name: &str,
@@ -105,15 +106,15 @@ pub(crate) async fn take_out(
     api.patch(name, &parameters, &Patch::Strategic(putting_back(there, wanted))).await.map(|_| ())
 }
 
-/// The patch that does it.
+/// Returns the patch that replaces the template.
 fn putting_back(there: &Value, wanted: &Value) -> Value {
     let mut template = wanted.pointer(TEMPLATE).cloned().unwrap_or_default();
     if let Some(template) = template.as_object_mut() {
-        // As the StatefulSet's own controller goes back to an earlier revision.
+        // The StatefulSet controller rolls back to an earlier revision in the same way.
         template.insert("$patch".to_owned(), "replace".into());
     }
-    // What says which template this is changes with it, as the write that follows may fail. The mark of what was written does
-    // not: by that the rest is still seen to be missing.
+    // The annotations that identify the template change with it, because the next write may fail. The last-written mark
+    // does not, so the rest is still detected as missing.
     let annotations = json!({
         INPUT_ANNOTATION: annotation(wanted, INPUT_ANNOTATION),
         TRIED_ANNOTATION: annotation(wanted, TRIED_ANNOTATION),

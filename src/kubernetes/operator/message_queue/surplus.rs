@@ -1,5 +1,5 @@
-//! Objects of the cluster that its spec does not ask for any more: Services of listeners that are not exposed so any more,
-//! and the NetworkPolicy. Nothing else is ever taken away because it is not wanted.
+//! Deletes objects that the cluster's spec no longer asks for: Services of listeners that are no longer exposed that
+//! way, and the NetworkPolicy. Nothing else is ever deleted merely for being unwanted.
 
 use std::collections::BTreeSet;
 
@@ -35,13 +35,13 @@ impl Surplus {
         !planned.iter().any(|planned| planned.kind == self.kind && planned.name == name)
     }
 
-    /// The object, where it is of this kind and not planned.
+    /// Returns the object if it is of `kind` and not planned.
     pub(super) fn going(&self, kind: Kind, planned: &[Object]) -> Option<&DynamicObject> {
         (self.kind == kind && self.goes(planned)).then_some(&self.object)
     }
 }
 
-/// The cluster's own objects of the kinds that come and go with its spec, but for those that are wanted.
+/// Lists the cluster's own objects that are not `wanted`, of the kinds that come and go with its spec.
 pub(crate) async fn read(
     context: &Context,
     resource: &MessageQueue,
@@ -56,7 +56,7 @@ pub(crate) async fn read(
             let what = format!("every {} of {name}", kind.as_str());
             ReconcileError::Read { what, source }
         })?;
-        // By who owns it: labels can be anybody's.
+        // Filter by owner: anybody can set labels.
         let ours = there.items.into_iter().filter(|object| {
             controls(resource, object)
                 && object.metadata.deletion_timestamp.is_none()
@@ -67,11 +67,11 @@ pub(crate) async fn read(
     Ok(surplus)
 }
 
-/// Takes away what of a kind is not asked for any more: these objects, and no others of their names. Returns what there is to say
-/// of a refusal.
+/// Deletes the surplus objects of `kind`, but never other objects of the same names. Returns the problem to report if
+/// that is refused.
 ///
-/// What is `planned` stays. What is wanted goes by the status, which may be behind the plan or lost: a Service of a broker that
-/// is still there would be made again, with another address.
+/// `planned` objects stay. The wanted set depends on the status, which may lag behind the plan or be lost; the Service
+/// of an existing broker would then be recreated with another address.
 pub(crate) async fn remove(
     kind: Kind,
     resource: &MessageQueue,

@@ -24,8 +24,8 @@ use crate::{
     names,
 };
 
-/// A broker with damage counts as in sync, and ends when it fills another one from that place. It tells of that only once it has
-/// come there since its start.
+/// A damaged broker counts as in sync, but exits when it reads the damaged data to fill another broker. It reports the
+/// damage only once it has reached it since its start.
 const OTHERS_ARE_SOUND: &str = "the scrubbing of the others has ended a pass and found no fault (the operator does not see \
                                 whether a pass has ended: docs/troubleshooting.md, \"Before a volume is given up\")";
 
@@ -72,29 +72,30 @@ pub(crate) fn cannot_start(pod: &Pod) -> bool {
     of_container("", pod).is_some_and(|trouble| trouble.stalls)
 }
 
-/// Whether what pods are made of now does not run: one that was made of it cannot start, and none that was serves. A quota, a
-/// machine that is silent, or a disk that broke under one of them say nothing of it.
+/// Whether the current template fails to run: one of its pods cannot start, and none serves. A quota, an unreachable
+/// machine or one broken disk is no evidence against the template.
 pub(crate) fn is_of_template(observed: &Observed) -> bool {
     let made_of_it = || restart::current(observed);
     made_of_it().any(|(_, pod)| cannot_start(pod)) && !made_of_it().any(|(ordinal, _)| observed.serves(ordinal))
 }
 
-/// Since when no broker has served, as the status says. Its `Ready` does not tell: that is False since the first broker went,
-/// however long the others served after that.
+/// Returns the time since which no broker has served, according to the status. `Ready` cannot tell: it turned False
+/// when the first broker went down, however long the others kept serving.
 fn none_serves_since(observed: &Observed) -> Option<Timestamp> {
     let conditions = &observed.resource.as_ref()?.status.as_ref()?.conditions;
     let serving = conditions.iter().find(|condition| condition.type_ == ConditionType::Serving.as_str())?;
     (serving.status == "False").then_some(serving.last_transition_time.0)
 }
 
-/// Whether a broker has not been ready for longer than a restart takes. A pod that was made while none served knows nothing of
-/// those before it, so the status counts for it. An older one knows better: it may have served while no operator looked.
+/// Whether a broker has been unready for longer than a restart takes. A pod created during a full outage has no record
+/// of its predecessors, so the cluster's status counts for it. An older pod's own time is more reliable: it may have
+/// served while no operator was watching.
 pub(crate) fn is_long_unready(observed: &Observed, pod: &Pod, now: Timestamp) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let since = match conditions.find(|condition| condition.type_ == "Ready") {
         Some(ready) if ready.status == "True" => return false,
         Some(ready) => ready.last_transition_time.as_ref(),
-        // No machine has begun with it.
+        // No machine has started it yet.
         None => pod.metadata.creation_timestamp.as_ref(),
     };
     let outage =
@@ -104,8 +105,8 @@ pub(crate) fn is_long_unready(observed: &Observed, pod: &Pod, now: Timestamp) ->
         || outage.is_some_and(|began| now.duration_since(began) > COMES_BACK_WITHIN)
 }
 
-/// Whether nothing that is made of what pods are made of now has served for long, though its machines are there: no machine may
-/// take it, or it may hang. It is to be something else then.
+/// Whether no pod of the current template has served for a long time although their machines are up. The pods may be
+/// unschedulable, or hang. The template must then be replaced.
 pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
     let mut made_of_it = restart::current(observed).peekable();
     let is_away = |ordinal| machines::is_away(observed, ordinal);
@@ -115,7 +116,8 @@ pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
         })
 }
 
-/// Whether pods are refused, and no broker has served for long. There may be no pod to tell that by, so the status does.
+/// Whether pods are refused and no broker has served for a long time. There may be no pod to show that, so the status
+/// is used.
 pub(crate) fn is_long_refused(observed: &Observed, now: Timestamp) -> bool {
     why_refused(observed).is_some()
         && none_serves_since(observed).is_some_and(|began| now.duration_since(began) > COMES_BACK_WITHIN)
@@ -125,12 +127,12 @@ pub(crate) fn is_long_refused(observed: &Observed, now: Timestamp) -> bool {
             .all(|(ordinal, pod)| is_long_unready(observed, pod, now) && !restart::serves_clients(observed, *ordinal))
 }
 
-/// Why nobody is to be told to stop this broker: it would get no new pod, or one that does not start.
+/// Why users must not be advised to stop this broker: it would get no new pod, or one that does not start.
 pub(super) fn no_return(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
     no_start(cluster, observed).map(|first| first.message).or_else(|| batches::keeps_away(cluster, observed, ordinal))
 }
 
-/// Brokers that do not take the operator's token.
+/// Reports brokers that reject the operator's token.
 fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     if observed.strangers.is_empty() {
         return None;
@@ -183,7 +185,7 @@ pub(crate) fn of_objects(observed: &Observed) -> Option<Trouble> {
     })
 }
 
-/// Claims that somebody deleted, and that stay as long as their brokers run. One that is not bound has no volume to take along.
+/// Reports deleted claims that last only while their brokers run. An unbound claim has no volume to lose.
 pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     let going = observed.claims.iter().filter(|(ordinal, claim)| {
         claim.metadata.deletion_timestamp.is_some()
@@ -198,7 +200,7 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
     let next = *going.iter().find(|ordinal| scrubbing::is_faulty(observed, **ordinal)).or(going.first())?;
     let first = names::pod(&cluster.name, next);
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
-    // Its broker may run on and be in sync, and is not to be counted on.
+    // The broker of a `Lost` claim may keep running and be in sync, but cannot be counted on.
     let is_one_lost =
         observed.pods.keys().filter_map(|ordinal| observed.claims.get(ordinal)).any(|claim| phase(claim) == "Lost");
     let advice = match going.iter().find(|ordinal| restart::takes_majority_along(observed, **ordinal)) {
@@ -230,7 +232,7 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
     })
 }
 
-/// What keeps volumes from being there.
+/// Returns the reasons why volumes are missing.
 pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> {
     let mut troubles = Vec::new();
     for (ordinal, claim) in &observed.claims {
@@ -258,7 +260,7 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
                 troubles.push(Trouble {
                     reason: Reason::VolumeNotBound,
                     message: format!("PersistentVolumeClaim {name} of {class} is not bound{why}"),
-                    // One that waits for its pod, or is being made, will be there by itself.
+                    // A volume that waits for its pod, or is being provisioned, needs no help.
                     stalls: said.complaint,
                 });
             }
@@ -267,7 +269,8 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
     troubles
 }
 
-/// What to do for a broker whose volume does not come back. It may still run on it, and have what is nowhere else.
+/// Returns advice for a broker whose volume will not come back. It may still be running on it, with the only copy of
+/// some data.
 fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
     if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
@@ -304,7 +307,7 @@ fn of_container(name: &str, pod: &Pod) -> Option<Trouble> {
                      spec.imagePullSecrets",
                     container.image
                 ),
-                // The first attempt may have met a moment's trouble of the registry.
+                // The first attempt may have hit a transient registry error.
                 stalls: reason != "ErrImagePull",
             })
         }
@@ -342,7 +345,7 @@ fn of_scheduling(name: &str, pod: &Pod) -> Option<Trouble> {
     Some(Trouble { reason: Reason::Unschedulable, message: format!("no machine takes {name}: {said}"), stalls: false })
 }
 
-/// The first line, of bearable length.
+/// Returns the first line, truncated if it is long.
 pub(crate) fn shortened(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default().trim();
     clip(line)

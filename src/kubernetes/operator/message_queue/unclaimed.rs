@@ -1,5 +1,5 @@
-//! Members that nobody asks for and that have no claim, as after etcd was restored to before a scale-up. Their disks may be there
-//! still. A pod would get an empty volume, and its broker would take the member's place for good. Pure.
+//! Members that are not requested and have no claim, for example after etcd was restored to before a scale-up. Their
+//! disks may still exist. A pod would get an empty volume, and its broker would replace the member for good. Pure.
 
 use ferrymq_api::Cluster;
 
@@ -12,7 +12,8 @@ use crate::{
     names,
 };
 
-/// What was decided, unless that makes pods for such members while a shard has no majority without them. No pod is stopped for it.
+/// Returns `scale`, unless it would create pods for such members while a shard has no majority without them. Never
+/// stops a pod.
 pub(super) fn heed(cluster: &Cluster, observed: &Observed, scale: Scale) -> Scale {
     let Some(view) = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some()) else { return scale };
     let unasked = cluster.replicas.max(observed.pods_to_keep())..scale.replicas;
@@ -32,8 +33,8 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, scale: Scale) -> Scal
         claims.join(", "),
         all = scale.replicas
     );
-    // Nobody is told to be emptied either: that places its shards elsewhere at once, and no view tells then that it has them.
-    // An old view may have members that have left since.
+    // No drain starts either: it would reassign the member's shards at once, and no view would then show that it holds
+    // them. A stale view may list members that have left since.
     let step = if observed.may_view_be_old() { Step::Await(why) } else { Step::Refused { why, undo: None } };
     Scale { replicas, step }
 }

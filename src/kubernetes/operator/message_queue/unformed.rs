@@ -1,6 +1,6 @@
-//! What is in the way before there is a cluster: a volume that went with its machine, or pods beyond `replicas` that have the room
-//! of others. Forming waits, so nobody will ever serve and say that the others can do without them: they are given up where it is
-//! certain that they hold nothing. See docs/decisions/0014-machines-that-are-gone.md. Pure.
+//! Obstacles before a cluster exists: a volume lost with its machine, or pods beyond `replicas` that occupy capacity
+//! which others need. Forming waits, so no broker will ever serve and confirm that they are dispensable. They are given
+//! up if they are certain to hold no data. See docs/decisions/0014-machines-that-are-gone.md. Pure.
 
 use ferrymq_admin_api::NodeStatus;
 use ferrymq_api::{Cluster, FormationRecord};
@@ -17,12 +17,13 @@ use crate::{
     names,
 };
 
-/// What is to be done about the lost volume of this broker; nothing where the status or a broker knows of a cluster that
-/// is formed, or can be without that broker.
+/// Decides about the lost volume of broker `ordinal`. Returns `None` if the status or a broker knows of a cluster that
+/// is formed, or can be formed without that broker.
 pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<LostVolume> {
     let resource = observed.resource.as_ref()?;
     let recorded = resource.status.as_ref().and_then(|status| status.formation.as_ref());
-    // What this resource has begun goes on with a majority. What an earlier one has begun waits for all, as nobody knows its members.
+    // Forming that this resource started continues with a majority. Forming that an earlier resource started waits for
+    // all brokers, because its members are unknown.
     let knows_members = recorded.is_some_and(|recorded| !recorded.members.is_empty());
     let waits = |node: &NodeStatus| if knows_members { is_unformed(node) } else { is_empty(node) };
     if recorded.is_some_and(|recorded| recorded.complete) || !observed.brokers.values().flatten().all(waits) {
@@ -36,11 +37,11 @@ pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) 
         let why = format!("it is not given up before {} answers", silent.join(", "));
         return Some(LostVolume::Wait { ordinal, why, stalls: false });
     }
-    // A cluster is written down before it is formed, and formed by a majority of those who were written down.
+    // A cluster is recorded before it is formed, and is formed by a majority of the recorded members.
     let was_not_formed = |recorded: &FormationRecord| {
         unchanged_members(recorded, |member| observed.node(member)) * 2 > recorded.members.len()
     };
-    // Also the others of which no broker tells: a cluster on them may have taken this one in.
+    // Also check other volumes whose brokers do not answer: this broker may have joined a cluster on them.
     let mut unknown =
         observed.claims.iter().filter(|(other, claim)| **other == ordinal || is_unheard(observed, **other, claim));
     if recorded.is_none_or(was_not_formed) && unknown.all(|(_, claim)| was_made_empty(resource, claim)) {
@@ -53,8 +54,8 @@ pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) 
     Some(LostVolume::Wait { ordinal, why, stalls: true })
 }
 
-/// Whether no broker can be a member of anything: a cluster is written down before it is formed, and no volume brings one along.
-/// A pod that is ready serves in one, also where the status was lost and the operator reaches no broker.
+/// Whether no broker can be a member of any cluster: none is recorded, which precedes forming, and no volume brings one
+/// along. A ready pod serves in a cluster, even if the status was lost and the operator reaches no broker.
 pub(super) fn is_nothing_begun(observed: &Observed) -> bool {
     let Some(resource) = observed.resource.as_ref() else { return false };
     let is_new = |claim: &PersistentVolumeClaim| {

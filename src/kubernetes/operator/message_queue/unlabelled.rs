@@ -1,6 +1,6 @@
-//! Claims that somebody has made by hand, as to bring a volume back. The StatefulSet takes a claim by its name, and the operator
-//! finds one by its labels. With these it may be grown and deleted, so a name alone is not enough to get them. See
-//! docs/decisions/0025-the-operator-deletes-volumes.md.
+//! Labels manually created claims, such as one that brings a volume back. The StatefulSet finds a claim by name, and
+//! the operator by labels. A labelled claim may be expanded and deleted, so the name alone is not enough to get the
+//! labels. See docs/decisions/0025-the-operator-deletes-volumes.md.
 
 use std::time::Duration;
 
@@ -19,10 +19,11 @@ use crate::{
     names,
 };
 
-/// How soon a claim that was left as it is is read again, at first: no watch tells when its owner or its labels go.
+/// The initial backoff for rereading a skipped claim. No watch reports when its owner or labels are removed.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Labels the claims that were not listed, of these brokers that serve in this cluster. Returns what there is to say of a refusal.
+/// Labels the unlisted claims of the brokers in `own`, which serve in this cluster. Returns the problem to report if
+/// that is refused.
 pub(super) async fn label(cluster: &Cluster, own: &[u32], observed: &Observed, context: &Context) -> Option<Trouble> {
     let mut refused = None;
     for &ordinal in own {
@@ -36,8 +37,8 @@ pub(super) async fn label(cluster: &Cluster, own: &[u32], observed: &Observed, c
     refused
 }
 
-/// Labels a claim in the state in which it is read, unless it has an owner, or a label that the cluster would not give it: what
-/// another StatefulSet has made always has one, and its volume may hold more than the broker's data.
+/// Labels a claim at the version that is read, unless it has an owner or a label that the cluster would not set.
+/// Another StatefulSet's claim always has one, and its volume may hold more than the broker's data.
 async fn label_one(cluster: &Cluster, name: &str, context: &Context) -> Result<(), ReconcileError> {
     let key = format!("{}/{name}", cluster.namespace);
     if !context.passed_over.is_due(&key, AGAIN) {
@@ -55,7 +56,7 @@ async fn label_one(cluster: &Cluster, name: &str, context: &Context) -> Result<(
     let patch = json!({"metadata": {"resourceVersion": claim.resource_version(), "labels": labels}});
     match claims.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await {
         Ok(_) => Ok(()),
-        // It is read anew at the next look.
+        // The next reconcile reads it again.
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(source) => Err(ReconcileError::Write { what: what(), source }),
     }

@@ -1,4 +1,4 @@
-//! The image of brokers whose spec names none, until somebody asks for the operator's. Pure.
+//! Chooses the broker image when the spec names none, until somebody asks for the operator's. Pure.
 //!
 //! Why: `docs/decisions/0033-an-image-that-nobody-asks-for.md`.
 
@@ -11,7 +11,8 @@ use crate::message_queue::{
     restart::serves_clients,
 };
 
-/// The image to note. Pods are made of `kept`, or else anew with `image`; where that is by a spec that names none, it is theirs.
+/// Returns the image to record. Pods use `kept`, or else a new recipe with `image`. If that comes from a spec that
+/// names no image, the pods' image is recorded.
 pub(super) fn to_note(
     cluster: &Cluster,
     before: Option<&Recipe>,
@@ -24,13 +25,14 @@ pub(super) fn to_note(
     kept.map_or(Some(image), Recipe::image).map(str::to_owned)
 }
 
-/// The image to go back to, in the place of the one that pods are made of now. With `is_given_up` nobody asks for that any more.
+/// Returns the image to roll back to from the current one. `is_given_up` means that nobody asks for the current one any
+/// more.
 pub(super) fn way_back<'a>(before: &'a Recipe, is_given_up: bool, observed: &Observed) -> Option<&'a str> {
     let served = before.served.as_ref().and_then(|served| recipe::image(&served.template));
-    // That is as of the last reconcile that wrote: in a cluster that was paused, all brokers may have gone on since.
+    // `served` dates from the last reconcile that wrote. In a paused cluster, all brokers may have moved on since.
     let has_served = before.image().is_some_and(|image| is_in_use(image, observed));
     let served = served.filter(|image| !has_served || is_in_use(image, observed));
-    // Once the last broker has left an image, the cluster may have a level that it does not know.
+    // Once the last broker has left an image, the cluster may be at a level that the image does not support.
     let unnamed = before.unnamed_image.as_deref().filter(|image| served == Some(*image) || is_in_use(image, observed));
     unnamed.or(served.filter(|_| is_given_up))
 }

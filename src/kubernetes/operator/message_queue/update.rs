@@ -1,6 +1,5 @@
-//! Restarts that are to come, and whether they may begin: in a maintenance window, where there are any, and when somebody
-//! has approved, where that is asked for. Until then brokers keep the template that they have, so that one that stops by
-//! itself comes back as it was. Pure.
+//! Pending restarts, and whether they may begin: inside a maintenance window, if any are set, and after approval, if
+//! that is required. Until then brokers keep their template, so one that stops by itself comes back unchanged. Pure.
 
 use ferrymq_api::{Approval, Cluster};
 use k8s_openapi::jiff::Timestamp;
@@ -8,14 +7,14 @@ use serde_json::json;
 
 use crate::objects::fingerprint;
 
-/// Restarts that are to come.
+/// Pending restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Update {
-    /// What somebody approves it by.
+    /// The ID that a user approves.
     pub(crate) id: String,
-    /// What the brokers are to run.
+    /// The target image.
     pub(crate) image: String,
-    /// They run what the spec asks for: it is the operator that brings another image.
+    /// The brokers already match the spec; the new image comes from the operator.
     pub(crate) by_operator: bool,
     /// The brokers, in the order in which they are restarted.
     pub(crate) brokers: Vec<u32>,
@@ -32,13 +31,13 @@ pub(crate) enum Gate {
     Approval,
     /// When the next maintenance window opens.
     Window(Option<Timestamp>),
-    /// When all is there that the cluster begins with: brokers know from where, and the spec does not say it any more.
+    /// When the restore is complete. The brokers know its source, but the spec no longer names it.
     Restore,
-    /// When the certificate can be used that the spec asks for: brokers would lose theirs, or get somebody else's.
+    /// When the certificate in the spec is usable. Until then brokers would lose theirs, or get a foreign one.
     Certificate,
-    /// When the claim of an archive can be used that the spec newly names: no pod would start.
+    /// When the archive claim newly named in the spec is usable. Until then no pod would start.
     Claim,
-    /// When the ConfigMap is the cluster's own again: what is decided could not be recorded there.
+    /// When the cluster owns the ConfigMap again. Until then the recipe cannot be recorded.
     Record,
 }
 
@@ -54,7 +53,7 @@ pub(crate) struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// What somebody approves it by: it is another one for every other target.
+    /// Returns the ID that a user approves. It differs for every target.
     pub(crate) fn id(self) -> String {
         fingerprint(&json!([self.mark, self.image]))
     }
@@ -63,7 +62,7 @@ impl Target<'_> {
 /// Whether brokers may be brought to this target now.
 pub(crate) fn gate(cluster: &Cluster, target: Target<'_>, approved: Option<&str>, now: Timestamp) -> Gate {
     let policy = &cluster.upgrade;
-    // An operator that is upgraded restarts nobody who has not asked for it: by a window, or by approving.
+    // An operator upgrade restarts brokers only if the user opted in, with a window or an approval.
     let must_be_approved = policy.approval == Approval::Manual || (target.by_operator && policy.windows.is_empty());
     if must_be_approved && approved != Some(target.id().as_str()) {
         return Gate::Approval;

@@ -1,4 +1,4 @@
-//! The raw spec to types that cannot be wrong; and whether what the cluster needs can be had.
+//! Converts the raw spec to validated types, and checks that what the cluster needs is available.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::{
     objects::{Kind, controller},
 };
 
-/// Why nothing can be done for a resource.
+/// Why a resource cannot be reconciled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
-    /// Its spec cannot be. Admission refuses this; it is met where the rules of admission were changed or left out.
+    /// Its spec is invalid. Admission rejects that, so this occurs only if the admission rules were changed or omitted.
     #[error("{0}")]
     Invalid(#[from] InvalidResource),
     /// An object of a name that it needs belongs to somebody else.
@@ -26,7 +26,7 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// What there is to say of it.
+    /// Returns the problem to report.
     pub(crate) fn trouble(&self) -> Trouble {
         let (reason, stalls) = match self {
             Self::Invalid(_) => (Reason::Invalid, true),
@@ -37,17 +37,17 @@ impl Obstacle {
     }
 }
 
-/// A resource for which something can be done.
+/// A resource that can be reconciled.
 #[derive(Debug)]
 pub(crate) struct Checked {
     /// With the brokers that [are to run](stopping::as_it_runs).
     pub(crate) cluster: Cluster,
-    /// Objects of names that the cluster needs and that are somebody else's: they are not written.
+    /// Foreign objects with names that the cluster needs. They are not written.
     pub(crate) withheld: BTreeMap<(Kind, String), Obstacle>,
 }
 
-/// Checks all that is needed. A cluster that is there is looked after though somebody else has a name of it, unless it is that
-/// of the StatefulSet, whose pods would be taken for brokers.
+/// Checks all prerequisites. A formed cluster is still reconciled if somebody else holds one of its names, except the
+/// StatefulSet's, whose pods would be mistaken for brokers.
 pub(crate) fn check(resource: &MessageQueue, observed: &Observed) -> Result<Checked, Obstacle> {
     let cluster = stopping::as_it_runs(Cluster::check(resource)?, observed);
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
@@ -65,7 +65,7 @@ pub(crate) fn check(resource: &MessageQueue, observed: &Observed) -> Result<Chec
     Ok(Checked { cluster, withheld })
 }
 
-/// Why an object is not the cluster's own; nothing where it is.
+/// Returns why an object is not the cluster's own, or `None` if it is.
 fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject, is_there: bool) -> Option<Obstacle> {
     let otherwise = if is_there {
         ". Keep this MessageQueue: its messages do not come along to one of another name"
@@ -75,7 +75,8 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject, is_there: b
     let is_going = object.metadata.deletion_timestamp.is_some();
     Some(match controller(object) {
         Some(owner) if owner.uid == cluster.uid => return None,
-        // Kubernetes takes it away a moment after `kubectl delete`, and this one may be applied before that.
+        // Kubernetes removes the object shortly after `kubectl delete`, and the new resource may be applied before
+        // that.
         Some(owner)
             if owner.kind == "MessageQueue"
                 && owner.name == cluster.name
@@ -96,7 +97,7 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject, is_there: b
                 owner.kind, owner.name
             ))
         }
-        // It is not taken: labels can be anybody's, and who has put a Secret there knows what is in it.
+        // Do not adopt it: anybody can set labels, and whoever put a Secret there knows its content.
         None if object.labels().get(CLUSTER_LABEL).is_some_and(|name| *name == cluster.name) => {
             Obstacle::NameTaken(format!(
                 "{title} has the labels of this MessageQueue and no owner. Where you have put it back from a copy of this \

@@ -1,4 +1,4 @@
-//! What holds of a cluster, and why: each condition with its reason and a sentence. Pure.
+//! Computes a cluster's conditions, each with a reason and a message. Pure.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ use crate::{
     names,
 };
 
-/// One condition, before it is dated.
+/// A condition without its timestamp.
 pub(crate) struct Verdict {
     pub(crate) kind: ConditionType,
     pub(crate) status: Option<bool>,
@@ -51,7 +51,7 @@ pub(crate) fn judge(
 ) -> Vec<Verdict> {
     let of_claims = trouble::of_claims(cluster, observed);
     let mut troubles = trouble::of_pods(cluster, observed);
-    // What a volume lacks is why its pod is not placed: it is told first, where it will not come by itself.
+    // A volume problem is the reason why its pod is unscheduled, so it is reported first unless it resolves itself.
     troubles.splice(0..0, of_claims.iter().filter(|trouble| trouble.stalls).cloned());
     let replication = replication(observed);
     let scale = scale(cluster, observed, plan, done);
@@ -88,7 +88,7 @@ fn ready(
         _ => {}
     }
     if cluster.replicas == 0 {
-        // The write that stops them was not taken.
+        // The write that stops the brokers was not accepted.
         if let Some(setback) = done.setback.as_ref().filter(|_| observed.pods_to_keep() > 0) {
             return not(setback.reason, setback.message.clone());
         }
@@ -96,7 +96,7 @@ fn ready(
         let message = format!("no broker runs, as replicas is 0; the volumes keep what they hold{so_long}");
         return verdict(ConditionType::Ready, true, Reason::ScaledToZero, message);
     }
-    // Pods that are not placed, as their volumes are lost, are told of behind it.
+    // This takes precedence over pods that are unscheduled because their volumes are lost.
     if plan.forming == Forming::Done
         && let Some(sentence) = forming::few_left(cluster, observed)
     {
@@ -157,7 +157,8 @@ fn ready(
     verdict(ConditionType::Ready, true, Reason::AllServing, format!("{brokers}, every shard is in sync"))
 }
 
-/// Brokers that run on are judged as ever, and that hides no refusal to stop them: a recovery begins with that stop.
+/// Adds a refused stop to `Ready`. The brokers' usual condition must not hide it, because a recovery begins with that
+/// stop.
 fn with_refused_stop(ready: Verdict, cluster: &Cluster, observed: &Observed, plan: &Plan) -> Verdict {
     match &plan.scale.step {
         Step::Refused { why, .. } if stopping::is_asked_for(cluster, observed) => match ready.status {
@@ -168,7 +169,8 @@ fn with_refused_stop(ready: Verdict, cluster: &Cluster, observed: &Observed, pla
     }
 }
 
-/// Whether any broker serves. Its time is the one record of how long none has that outlasts pods and operators.
+/// Whether any broker serves. Its transition time is the only record of an outage's length that outlives pods and
+/// operators.
 pub(crate) fn serving(observed: &Observed) -> Verdict {
     let kind = ConditionType::Serving;
     if observed.pods.keys().any(|ordinal| restart::serves_clients(observed, *ordinal)) {
@@ -178,7 +180,7 @@ pub(crate) fn serving(observed: &Observed) -> Verdict {
     }
 }
 
-/// How far the cluster is with what it begins with, where it has not all of that yet.
+/// Returns the progress of the restore, if it is incomplete.
 fn restoring(observed: &Observed) -> Option<(Reason, String)> {
     let views = observed.brokers.values().filter_map(|answer| answer.as_ref().ok()?.restoration.as_ref());
     let view = views.filter(|view| view.left > 0).max_by_key(|view| view.problems.len())?;
@@ -259,7 +261,7 @@ fn replication(observed: &Observed) -> Verdict {
     verdict(kind, false, Reason::ReplicasBehind, format!("{} of {total} shards miss mirrors: {late}", behind.len()))
 }
 
-/// Why there cannot be as few brokers as were asked for.
+/// Why the requested scale-down is refused.
 fn scale_refused(plan: &Plan, done: &Done) -> Option<String> {
     match &plan.scale.step {
         Step::Refused { why, .. } => Some(why.clone()),
@@ -267,12 +269,12 @@ fn scale_refused(plan: &Plan, done: &Done) -> Option<String> {
     }
 }
 
-/// What goes on until there are as few brokers as were asked for.
+/// Describes the scale-down in progress.
 fn going(cluster: &Cluster, observed: &Observed, plan: &Plan) -> Option<String> {
     let name = |ordinal: &u32| names::pod(&cluster.name, *ordinal);
     let goes = |ordinal: &u32| *ordinal >= cluster.replicas;
     let mut members = observed.view.iter().flat_map(|view| &view.nodes).map(|node| node.ordinal);
-    // While volumes are replaced, that one may be there to help out, and StorageReady tells.
+    // While volumes are replaced, the extra member may be the helper, and StorageReady reports on that.
     let is_to_go = members.any(|ordinal| goes(&ordinal)) && shrink::progress(cluster, observed).is_none();
     let lacks_majority = observed.view.as_ref().is_some_and(|view| !majority::is_catalogue_led(view));
     match &plan.scale.step {
@@ -322,7 +324,8 @@ fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> Ve
 fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, troubles: &[Trouble]) -> Verdict {
     let kind = ConditionType::StorageReady;
     let worst = troubles.iter().find(|trouble| trouble.stalls).or_else(|| troubles.first());
-    // No other condition says that a volume goes with its pod. That comes last in the message, as it may end with a command.
+    // No other condition reports that a volume disappears with its pod. That comes last in the message, because it may
+    // end with a command.
     if let Some(going) = trouble::of_going_claims(cluster, observed) {
         let other = worst.map(|trouble| format!("{}; besides, ", trouble.message)).unwrap_or_default();
         return verdict(kind, false, going.reason, format!("{other}{}", going.message));
@@ -359,7 +362,8 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
     verdict(kind, true, Reason::VolumesBound, format!("all {bound} volumes are bound{besides}"))
 }
 
-/// What scrubbing has found is told once. Any other reason stays, as people and the operator go by those: also for the cure.
+/// Adds scrubbing's findings to the message, once. Any other reason is kept, because people and the operator rely on
+/// it, including for the repair.
 fn with_fault(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
     match scrubbing::found(cluster, observed).filter(|found| !storage.message.contains(found.as_str())) {
         Some(found) if storage.status == Some(true) => verdict(storage.kind, false, Reason::ScrubbingFoundFault, found),
@@ -368,7 +372,8 @@ fn with_fault(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdi
     }
 }
 
-/// Whatever else is said of volumes, it does not hide that one fills. That comes first, as the rest may end with a command.
+/// Ensures that other storage messages do not hide a nearly full volume. That comes first, because the rest may end
+/// with a command.
 fn with_filling(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
     match volumes::how_full(cluster, observed).filter(|_| storage.reason != Reason::VolumeFills) {
         Some(full) => Verdict { message: format!("{full}; besides, {}", storage.message), ..storage },
@@ -550,7 +555,7 @@ fn reconciling(
     }
 }
 
-/// It is as it should be until somebody says otherwise, or the time has come.
+/// Whether the state is expected to last until a person acts or a scheduled time arrives.
 fn waits_for_people(reason: Reason) -> bool {
     matches!(
         reason,

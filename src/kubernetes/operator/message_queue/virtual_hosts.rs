@@ -1,4 +1,4 @@
-//! Puts `spec.virtualHosts` to the brokers, and reports in the condition `VirtualHostsInSync` whether they have it.
+//! Sends `spec.virtualHosts` to the brokers, and reports in the condition `VirtualHostsInSync` whether they have it.
 //!
 //! That condition is also the record that the brokers may have something from this spec. It is written before the first put, and
 //! dropped when they have nothing any more. A cluster with neither the field nor the condition is asked nothing.
@@ -18,13 +18,13 @@ use crate::{
 
 const KIND: ConditionType = ConditionType::VirtualHostsInSync;
 
-/// How soon a set that was not taken is put again, at first. An edit never waits.
+/// The initial backoff for resending a set that was not accepted. An edit never waits.
 const PUT_AGAIN: Duration = Duration::from_secs(2);
 
 /// What a reconcile has found out about the virtual hosts.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) enum Outcome {
-    /// Nothing: what was reported of this spec stays.
+    /// Nothing new: the condition reported for this spec stays.
     #[default]
     NoNews,
     /// The condition has to be written before anything is put.
@@ -39,7 +39,7 @@ fn recorded(resource: &MessageQueue) -> Option<&Condition> {
     resource.status.as_ref()?.conditions.iter().find(|condition| condition.type_ == KIND.as_str())
 }
 
-/// Compares the spec with what the brokers have, and puts it where they differ. `own` are the cluster's own brokers that serve.
+/// Compares the spec with the brokers' state, and sends it if they differ. `own` are the cluster's own serving brokers.
 pub(super) async fn reconcile(
     resource: &MessageQueue,
     cluster: &Cluster,
@@ -115,8 +115,8 @@ fn unchanged(why: &str) -> String {
     format!("{why}. All virtual hosts and policies stay as they are until that is mended")
 }
 
-/// Adds the condition where there is one. `Stalled` and `Reconciling` follow it, unless they report something else. `Ready` does
-/// not: its time says how long brokers have been away.
+/// Adds the condition, if there is one. `Stalled` and `Reconciling` follow it, unless they report something else.
+/// `Ready` does not: its transition time shows how long brokers have been down.
 pub(super) fn report(resource: &MessageQueue, cluster: &Cluster, outcome: &Outcome, verdicts: &mut Vec<Verdict>) {
     let Some((reason, message)) = reason(resource, cluster, outcome) else { return };
     let holds = |kind: ConditionType| verdicts.iter().any(|it| it.kind == kind && it.status == Some(true));

@@ -1,5 +1,6 @@
-//! Volumes that are to be bigger: their claims are told, and their class does it. Brokers run on meanwhile. A claim that a
-//! StatefulSet makes before it is made anew (`outgrown.rs`) still has the size of its template, and is told in the same way.
+//! Expands volumes: the operator raises the claims' requests, and their storage class does the rest while brokers keep
+//! running. A claim that a StatefulSet creates before it is recreated (`outgrown.rs`) still has the template's size,
+//! and is expanded in the same way.
 
 use std::collections::BTreeSet;
 
@@ -21,33 +22,34 @@ use crate::{
     quantity,
 };
 
-/// A disk that is as full as that, of a hundred, is told of; with `autoGrow` its volume grows.
+/// The disk usage, in percent, at which a disk is reported; with `autoGrow` its volume grows.
 const FILLING_PERCENT: u64 = 80;
 
-/// A volume is this full at most, of a hundred, with what it is to take of that which is on the disks now.
+/// The maximum usage of a volume, in percent, after it takes its share of the current data.
 const FITS_PERCENT: u64 = 80;
 
 /// With less than this free a broker holds back publishers: two segments of its journal, which is more than a fifth of a small disk.
 const RESERVED_BYTES: u64 = 128 << 20;
 
-/// A disk with less than this free is told of too, or grows, before publishers are held back.
+/// A disk with less free space than this is also reported, or grows, before publishers are held back.
 const LEAST_FREE_BYTES: u64 = 2 * RESERVED_BYTES;
 
-/// What the journal of a broker without messages can take: a segment that is too little to be cleaned, the one that is written, and
-/// the next one.
+/// The space that the journal of a broker without messages can use: one segment, which is too little to clean, the
+/// active one, and the next one.
 const EMPTY_BYTES: u64 = 192 << 20;
 
 /// On a disk of no more than this, publishers can be held back for good though every queue is empty.
 const CRAMPED_BYTES: u64 = EMPTY_BYTES + RESERVED_BYTES;
 
-/// The least size that is sure to leave more than that: a file system takes up to 64 MiB of so small a volume.
+/// The smallest volume that is sure to leave more than `CRAMPED_BYTES`. A file system takes up to 64 MiB of such a
+/// small volume.
 pub(super) const LEAST_SIZE_BYTES: u64 = 512 << 20;
 
-/// How big the volumes are to be: as the spec says, or as big as they have grown by themselves.
+/// The desired volume size: the spec's, or the size reached by automatic growth.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) bytes: u64,
-    /// As Kubernetes writes it.
+    /// The size as a Kubernetes quantity.
     pub(crate) text: String,
 }
 
@@ -59,49 +61,54 @@ impl Size {
         Self { bytes: mebi.saturating_mul(MEBI), text }
     }
 
-    /// Whether so many bytes are more. The rest of a MiB is not, which a volume has that grew by itself to a limit like `100G`.
+    /// Whether `bytes` exceeds this size rounded up to a whole MiB. A volume that grew automatically to a limit like
+    /// `100G` is rounded that way.
     pub(super) fn is_exceeded_by(&self, bytes: u64) -> bool {
         bytes > Self::of(self.bytes).bytes
     }
 }
 
-/// How big the volumes are to be now.
+/// Returns the currently desired volume size.
 pub(crate) fn wanted(cluster: &Cluster, observed: &Observed) -> Size {
     let asked = Size { bytes: cluster.storage.bytes, text: cluster.storage.size.0.clone() };
     let Some(limit) = cluster.storage.grow_limit else { return asked };
     let largest = observed.claims.values().filter_map(requested).max().unwrap_or_default().min(limit);
     let now = asked.bytes.max(largest);
-    // Not before the last time is over.
+    // Do not grow again until the previous expansion has finished.
     let has_grown = |ordinal: &u32| observed.claims.get(ordinal).and_then(capacity).is_some_and(|has| has >= now);
     let full = filling(observed).map(|(ordinal, _)| ordinal).filter(has_grown);
-    // Half as much again as the volume has: storage with a least size gives much more than was asked for.
+    // Grow by half of the actual volume size: storage with a minimum size provides much more than was requested.
     let from = full.filter_map(|ordinal| volume_bytes(observed, ordinal)).max();
     let bytes = from.map_or(now, |from| rounded_up(from.saturating_add(from / 2)).min(limit));
     if bytes == asked.bytes { asked } else { Size::of(bytes) }
 }
 
-/// In whole GiB, as clouds make volumes. Less than one stays: where that is too little to be made, a claim says so from the start.
+/// Rounds up to whole GiB, as clouds do. Less than 1 GiB is unchanged: if the storage cannot provide so little, the
+/// claim shows that from the start.
 fn rounded_up(bytes: u64) -> u64 {
     const GIBI: u64 = 1 << 30;
     if bytes < GIBI { bytes } else { bytes.div_ceil(GIBI).saturating_mul(GIBI) }
 }
 
-/// How full the disk of a broker is that is its own. One that is much bigger than its claim is shared with others: what is on it
-/// says nothing of the broker. A claim that has grown may say what was asked for, and not what the storage has rounded that up to.
+/// Returns a broker's disk usage, if the disk is dedicated to it. A disk much larger than its claim is shared, and its
+/// usage says nothing about the broker. An expanded claim may report the requested size rather than what the storage
+/// rounded it up to.
 pub(crate) fn own_disk(observed: &Observed, ordinal: u32) -> Option<DiskUse> {
     let most = rounded_up(observed.claims.get(&ordinal).and_then(capacity)?);
     let disk = observed.node(ordinal)?.disk?;
     (disk.capacity_bytes <= most.saturating_add(most / 10)).then_some(disk)
 }
 
-/// How big the volume is that a broker's own disk is on: as its claim says, unless the disk shows that this was rounded up.
+/// Returns the volume size of a broker's dedicated disk: the claim's capacity, unless the disk shows that it was
+/// rounded up.
 fn volume_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
     let claimed = observed.claims.get(&ordinal).and_then(capacity)?;
     Some(if own_disk(observed, ordinal)?.capacity_bytes > claimed { rounded_up(claimed) } else { claimed })
 }
 
-/// How many bytes these members have on their own disks together. One that holds shards and does not show its share counts as the
-/// fullest: its mirrors need room wherever they go, and to wait for it would keep a dead broker from being taken out.
+/// Returns the total bytes used on the dedicated disks of `members`. A member that holds shards but whose usage is
+/// unknown counts as the fullest: its mirrors need space wherever they go, and waiting for it would block the removal
+/// of a dead broker.
 pub(super) fn used_by(members: &BTreeSet<u32>, observed: &Observed) -> u64 {
     let (fullest, holders) = (most_used(members.iter().copied(), observed), holders(observed));
     let counted = |ordinal: u32| {
@@ -113,26 +120,26 @@ pub(super) fn used_by(members: &BTreeSet<u32>, observed: &Observed) -> u64 {
     members.iter().copied().map(counted).fold(0, u64::saturating_add)
 }
 
-/// The most bytes that one of these brokers says it has on a disk of its own.
+/// Returns the highest usage, in bytes, that any of `brokers` reports for a dedicated disk.
 pub(super) fn most_used(brokers: impl Iterator<Item = u32>, observed: &Observed) -> u64 {
     brokers.filter_map(|ordinal| own_disk(observed, ordinal)).map(|disk| disk.used_bytes).max().unwrap_or_default()
 }
 
-/// Whether no broker shows its share, by which those of the others could be reckoned. It takes no disk of its own for that: of
-/// one that is shared no more is ever known.
+/// Whether no broker reports a usage from which the others' could be estimated. A dedicated disk is not required,
+/// because nothing more is ever known about a shared one.
 pub(super) fn is_use_unknown(observed: &Observed) -> bool {
     let holders = holders(observed);
     let counts = |ordinal: u32| holders.is_empty() || holders.contains(&ordinal);
     !observed.brokers.keys().any(|ordinal| counts(*ordinal) && shows_its_share(observed, *ordinal))
 }
 
-/// The members that hold shards, or are to.
+/// The members that hold shards or are assigned some.
 fn holders(observed: &Observed) -> BTreeSet<u32> {
     let nodes = observed.view.iter().flat_map(|view| &view.nodes);
     nodes.filter(|node| node.replicas > 0).map(|node| node.ordinal).collect()
 }
 
-/// Whether a broker answers, and is not yet to be filled again.
+/// Whether a broker answers and is not waiting to be refilled.
 fn shows_its_share(observed: &Observed, ordinal: u32) -> bool {
     match (observed.node(ordinal).map(|node| node.phase), &observed.view) {
         (None | Some(Phase::Unformed), _) => false,
@@ -141,7 +148,8 @@ fn shows_its_share(observed: &Observed, ordinal: u32) -> bool {
     }
 }
 
-/// Whether a member is to have a shard of queues that its leader says it has not. One that moves to it counts where it comes from.
+/// Whether a member lacks a queue shard assigned to it, according to the shard's leader. A shard that is moving to it
+/// counts at its source.
 fn lacks_mirror(node: &NodeView, view: &ClusterStatus) -> bool {
     let moves = |shard: &ShardView| {
         let mut others = view.nodes.iter().filter(|other| other.ordinal != node.ordinal);
@@ -151,8 +159,8 @@ fn lacks_mirror(node: &NodeView, view: &ClusterStatus) -> bool {
     led.any(|shard| shard.placed_on.contains(&node.id) && !shard.in_sync.contains(&node.id) && !moves(shard))
 }
 
-/// How big the own disk of a broker is. One that does not answer has as little of its claim as any other has; where it has no
-/// volume, as small a disk.
+/// Returns the size of a broker's dedicated disk. For an unresponsive broker, assumes the smallest disk-to-claim ratio
+/// among the others or, if it has no volume, the smallest disk.
 pub(super) fn disk_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
     if observed.node(ordinal).is_some() {
         return own_disk(observed, ordinal).map(|disk| disk.capacity_bytes);
@@ -166,7 +174,8 @@ pub(super) fn disk_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
     each.min()
 }
 
-/// How many bytes a broker would have of a volume of this size: its file system takes the same part as of those that there are.
+/// Returns the usable bytes of a volume of `size`, assuming the same proportion of file system overhead as on the
+/// existing volumes.
 pub(crate) fn usable(size: &Size, observed: &Observed) -> u64 {
     let each = observed.claims.keys().filter_map(|ordinal| {
         let scaled = u128::from(size.bytes) * u128::from(own_disk(observed, *ordinal)?.capacity_bytes);
@@ -175,7 +184,8 @@ pub(crate) fn usable(size: &Size, observed: &Observed) -> u64 {
     each.fold(size.bytes, u64::min)
 }
 
-/// How many bytes may be brought to a disk of so many, by smaller volumes or by fewer brokers: its broker is to take messages still.
+/// How many bytes a disk of `capacity_bytes` may hold after volumes shrink or brokers are removed. Its broker must
+/// still accept messages.
 pub(super) fn room(capacity_bytes: u64) -> u64 {
     (capacity_bytes.saturating_mul(FITS_PERCENT) / 100).min(capacity_bytes.saturating_sub(RESERVED_BYTES))
 }
@@ -190,8 +200,8 @@ pub(super) fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse
     })
 }
 
-/// Brokers whose disks are much bigger than their claims, and about to hold publishers back all the same. No volume grows for
-/// these: on a disk that is shared, that brings no room.
+/// Brokers whose disks are much larger than their claims, yet about to cause backpressure. Their volumes are not
+/// expanded, because that adds no space on a shared disk.
 fn running_out(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
     let sized = observed.claims.iter().filter(|(_, claim)| capacity(claim).is_some());
     let disks = sized.filter_map(|(ordinal, _)| Some((*ordinal, observed.node(*ordinal)?.disk?)));
@@ -206,8 +216,8 @@ fn is_cramped(disk: &DiskUse) -> bool {
     disk.capacity_bytes <= CRAMPED_BYTES
 }
 
-/// A broker whose disk is too small to work with, as a sentence that says what to do. It goes by the disk and not by the spec, as
-/// storage may give more than is asked for.
+/// Returns a message, with advice, about a broker whose disk is too small to work. It uses the disk size rather than
+/// the spec, because storage may provide more than requested.
 fn cramped(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let (ordinal, disk) = filling(observed).find(|(_, disk)| is_cramped(disk))?;
     let field = if cluster.storage.grow_limit.is_some() { "storage.autoGrow.limit" } else { "storage.size" };
@@ -226,7 +236,7 @@ pub(super) fn no_room_to_form(cluster: &Cluster, observed: &Observed) -> Option<
     cramped(cluster, observed).map(|cramped| format!("no cluster is formed, as {cramped}"))
 }
 
-/// Why no volume is replaced by one of less than the least size.
+/// The message that refuses to shrink volumes below the minimum size.
 pub(super) fn below_least(size: &Size) -> String {
     format!(
         "volumes of {} can be too small, so that publishers are held back though every queue is empty; set storage.size to {} or more",
@@ -235,9 +245,9 @@ pub(super) fn below_least(size: &Size) -> String {
     )
 }
 
-/// Brokers whose disks are nearly full, as a sentence that says what to do.
+/// Returns a message, with advice, about brokers whose disks are nearly full.
 pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
-    // To consume is no help there.
+    // Consuming messages does not help in this case.
     if let Some(cramped) = cramped(cluster, observed) {
         return Some(cramped);
     }
@@ -252,7 +262,7 @@ pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
     how_full(cluster, observed).map(|full| format!("{full}: {advice}, or see what is not consumed"))
 }
 
-/// Brokers whose disks are nearly full, as a sentence without advice; or the one whose disk is too small.
+/// Returns a message without advice about nearly full disks, or else the message about a disk that is too small.
 pub(super) fn how_full(cluster: &Cluster, observed: &Observed) -> Option<String> {
     if let Some(cramped) = cramped(cluster, observed) {
         return Some(cramped);
@@ -267,8 +277,8 @@ pub(super) fn how_full(cluster: &Cluster, observed: &Observed) -> Option<String>
     (!full.is_empty()).then(|| format!("{}; when it is full publishers are held back", full.join(", ")))
 }
 
-/// Brokers whose claims ask for less than they should. One that is not bound is told when it is: until then Kubernetes refuses
-/// that, whatever its class allows.
+/// Brokers whose claims request too little. An unbound claim is expanded only once it is bound; until then Kubernetes
+/// refuses, whatever its class allows.
 pub(crate) fn too_small(wanted: &Size, observed: &Observed) -> Vec<u32> {
     smaller(wanted, observed, |claim| requested(claim).filter(|_| is_bound(claim)))
 }
@@ -277,9 +287,9 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"))
 }
 
-/// Brokers whose volumes are larger than they should be, as more was asked for and is there. One that was only asked to grow
-/// is what it was; and one that was made larger than was asked for (clouds make whole GiB, and a disk is as large as it is) would
-/// be followed by another such. Which of these are replaced depends on who asked: see `asked_size.rs`.
+/// Brokers whose volumes are too large in both request and capacity. A volume that was merely asked to grow is
+/// unchanged. One provisioned larger than requested (clouds round to whole GiB, and a disk has a fixed size) would be
+/// replaced by another like it. Which of these are replaced depends on who made the request: see `asked_size.rs`.
 pub(crate) fn too_large(wanted: &Size, observed: &Observed) -> Vec<u32> {
     let is_more = |size: u64| wanted.is_exceeded_by(size);
     let is_large = |claim| requested(claim).is_some_and(is_more) && capacity(claim).is_none_or(is_more);
@@ -301,7 +311,7 @@ fn smaller(wanted: &Size, observed: &Observed, size: impl Fn(&PersistentVolumeCl
     small.map(|(ordinal, _)| *ordinal).collect()
 }
 
-/// What the StatefulSet makes claims of.
+/// Returns the StatefulSet's claim template.
 pub(super) fn template(observed: &Observed) -> Option<&PersistentVolumeClaim> {
     observed.stateful_set.as_ref()?.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
 }
@@ -314,8 +324,7 @@ fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
     quantity::bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
 }
 
-/// Tells the claims that are too small. What is refused is noted, tried again ever more seldom, and keeps nothing else from
-/// being done.
+/// Expands the claims that are too small. A refusal is recorded and retried with backoff, and blocks nothing else.
 pub(crate) async fn grow(
     resource: &MessageQueue,
     cluster: &Cluster,

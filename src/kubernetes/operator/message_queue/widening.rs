@@ -1,8 +1,10 @@
-//! One edit can let more in by the NetworkPolicy and fewer by a Service. The new policy with the old Service would let in whom
-//! neither spec does: so the policy lets nobody new come to a listener until its Services let in no more than planned. Pure.
+//! One edit can widen the NetworkPolicy and narrow a Service. The new policy with the old Service would admit clients
+//! that neither spec allows. So the policy admits no new peers to a listener until its Services are no wider than
+//! planned. Pure.
 //!
-//! The other way round, a Service lets nobody new in until the policy is written. Where each is to let in others than before,
-//! one must be first: a Service that the policy waits for needs only the policy as it is held, which can always be written.
+//! Conversely, a Service admits no new clients until the policy is written. If both must admit different clients than
+//! before, one has to go first: a Service that the policy waits for needs only the held-back policy, which can always
+//! be written.
 
 use std::collections::BTreeSet;
 
@@ -17,16 +19,18 @@ use crate::{
     objects::{Kind, Object, entries, is_there},
 };
 
-/// Whom the policy is to let in.
+/// Whom the new policy admits.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Opening {
-    /// That shuts nobody out, so it can wait for any change of a Service: an annotation may make a load balancer internal.
+    /// This excludes nobody, so it can wait for any change of a Service: an annotation may make a load balancer
+    /// internal.
     ToEverybody,
-    /// A list that waits may be one that shuts somebody out, too: it waits only for the type, the ranges and the class.
+    /// A delayed peer list may also exclude somebody, so it waits only for the Service's type, source ranges and class.
     ToPeers,
 }
 
-/// The listeners as the policy has them meanwhile; none where it need not wait. Who takes only peers away never waits.
+/// Returns the listeners for the policy while it waits for Services, or `None` if it need not wait. A change that only
+/// removes peers never waits.
 pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Observed) -> Option<Vec<ListenerPort>> {
     let policy = policy_of(observed)?;
     let (mut meanwhile, mut waits) = (Vec::new(), false);
@@ -35,7 +39,7 @@ pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Ob
             meanwhile.push(listener.clone());
         } else {
             waits = true;
-            // One that the policy has no rule for gets none yet.
+            // A listener without a rule in the policy gets none yet.
             if let Some(old) = peers(policy, &listener.name) {
                 let mut held = listener.clone();
                 held.from = old;
@@ -46,14 +50,14 @@ pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Ob
     waits.then_some(meanwhile)
 }
 
-/// The names of the Services that the policy is held for.
+/// The names of the Services that the policy waits for.
 pub(super) fn awaited(listeners: &[ListenerPort], planned: &[Object], observed: &Observed) -> BTreeSet<String> {
     listeners.iter().flat_map(|listener| awaited_by(listener, planned, observed)).collect()
 }
 
 /// The names of the Services that a listener's rule waits for.
 fn awaited_by(listener: &ListenerPort, planned: &[Object], observed: &Observed) -> Vec<String> {
-    // Where there is no policy, everybody may come already.
+    // Without a policy, everybody can already connect.
     let Some(policy) = policy_of(observed) else { return Vec::new() };
     if peers(policy, &listener.name).is_some_and(|old| is_within(&listener.from, &old)) {
         return Vec::new();
@@ -63,9 +67,9 @@ fn awaited_by(listener: &ListenerPort, planned: &[Object], observed: &Observed) 
     services.map(ResourceExt::name_any).collect()
 }
 
-/// Whether the spec changes a Service that leads in from outside, while the policy that is there lets some come to its listener
-/// whom the spec does not. Any change may let these in: without an annotation a load balancer may be internal no more. What
-/// somebody else has changed is put back at once.
+/// Whether the spec changes an external Service while the existing policy admits peers to its listener that the spec
+/// does not. Any change may let them in: removing an annotation may make an internal load balancer public. Somebody
+/// else's changes are reverted at once.
 pub(super) fn is_ahead_of_policy(listeners: &[ListenerPort], planned: &Object, observed: &Observed) -> bool {
     let Some(there) = observed.objects.get(&(planned.kind, planned.name.clone())) else { return false };
     let mark = &planned.value["metadata"]["annotations"][WRITTEN_ANNOTATION];
@@ -83,7 +87,7 @@ pub(super) fn policy_of(observed: &Observed) -> Option<&DynamicObject> {
     observed.objects.iter().find(|((kind, _), _)| *kind == Kind::NetworkPolicy).map(|(_, policy)| policy)
 }
 
-/// The Services that lead in from outside, and are yet to be taken away or to change in what an opening waits for.
+/// Returns the external Services whose deletion or change `opening` still has to wait for.
 pub(super) fn lagging<'a>(
     opening: Opening,
     planned: &'a [Object],
@@ -98,7 +102,7 @@ pub(super) fn lagging<'a>(
     changed.chain(going).filter(|service| leads_in(&service.data))
 }
 
-/// Whether a Service is yet to change in what an opening waits for.
+/// Whether a Service has a pending change that `opening` waits for.
 fn is_behind(opening: Opening, there: &Value, planned: &Value) -> bool {
     match opening {
         Opening::ToEverybody => !is_there(planned, there),
@@ -106,8 +110,8 @@ fn is_behind(opening: Opening, there: &Value, planned: &Value) -> bool {
     }
 }
 
-/// Whether a Service is yet to get another class of load balancer, or to lose its own. One that a webhook gave it, as some do
-/// where none is named, stays.
+/// Whether a Service's load balancer class has yet to be changed or removed. A class set by a webhook, as some do when
+/// none is named, stays.
 fn has_other_class(there: &Value, planned: &Value) -> bool {
     let class = &planned["spec"]["loadBalancerClass"];
     let wrote_class = |entry: &Value| {
@@ -116,18 +120,18 @@ fn has_other_class(there: &Value, planned: &Value) -> bool {
     there["spec"]["loadBalancerClass"] != *class && (!class.is_null() || entries(there).any(wrote_class))
 }
 
-/// Whether a Service may let somebody in from outside whom another one does not. That can be so of each of the two.
+/// Whether `service` may admit an external client that `other` does not. This can hold in both directions.
 pub(super) fn lets_more_in(service: &Value, other: &Value) -> bool {
     let (spec, other) = (&service["spec"], &other["spec"]);
     leads_in(service) && (spec["type"] != other["type"] || !is_within(sources(spec), sources(other)))
 }
 
-/// Whether a policy shuts out some whom another one lets in, and lets nobody else in.
+/// Whether `policy` admits strictly fewer peers than `other`, and no new ones.
 pub(super) fn has_fewer_peers(policy: &Value, other: &Value) -> bool {
     is_covered(policy, other) && !is_covered(other, policy)
 }
 
-/// Whether another policy surely lets in all whom this one does.
+/// Whether `by` is certain to admit everybody that `policy` admits.
 fn is_covered(policy: &Value, by: &Value) -> bool {
     items(&policy["spec"]["ingress"]).iter().all(|rule| {
         let mut others = items(&by["spec"]["ingress"]).iter();
@@ -135,7 +139,7 @@ fn is_covered(policy: &Value, by: &Value) -> bool {
     })
 }
 
-/// What is in a list, which the API server leaves out where it is empty.
+/// Returns a list's items. The API server omits empty lists.
 fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
@@ -145,12 +149,12 @@ fn leads_in(service: &Value) -> bool {
     matches!(service.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
 }
 
-/// Whom the spec of a Service lets in, which is everybody where the list is empty.
+/// Returns a Service's allowed source ranges. Empty means everybody.
 fn sources(spec: &Value) -> &[Value] {
     items(&spec["loadBalancerSourceRanges"])
 }
 
-/// Whom a policy lets come to a listener, which is everybody where the list is empty; none where it has no rule for it.
+/// Returns the peers that a policy admits to a listener (empty means everybody), or `None` if it has no rule for it.
 pub(super) fn peers(policy: &DynamicObject, listener: &str) -> Option<Vec<NetworkPolicyPeer>> {
     let rules = policy.data.pointer("/spec/ingress")?.as_array()?;
     let rule = rules.iter().find(|rule| rule.pointer("/ports/0/port").and_then(Value::as_str) == Some(listener))?;

@@ -1,4 +1,4 @@
-//! Who wrote which field (`managedFields`) is half of an object, and would be parsed and copied with it at each look.
+//! Strips `managedFields`, which makes up half of an object and would be parsed and copied in every reconcile.
 
 use ferrymq_api::{MessageQueue, MessageQueueSpec, MessageQueueStatus};
 use k8s_openapi::{
@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 use crate::{message_queue::build::BINDING_TYPE, names, objects::Kind};
 
-/// A kind as the API server sends it, of which all is read but who wrote which field.
+/// Defines a type that deserializes a kind without its `managedFields`.
 macro_rules! sent {
     ($sent:ident, $kind:ident, $spec:ty, $status:ty) => {
         #[derive(Debug, Clone, Deserialize, Resource)]
@@ -47,8 +47,9 @@ fn without_writers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectM
     SentMetadata::deserialize(deserializer).map(|sent| sent.rest)
 }
 
-/// Keeps who wrote to an object and when, and which fields only where something is decided by that: those of a Service
-/// (`widening`), of a Secret for clients (`stale_keys`), and those of a StatefulSet that the operator did not apply (`strays`).
+/// Keeps who wrote an object and when, but keeps the field lists only if a decision needs them: for a Service
+/// (`widening`), for a client Secret (`stale_keys`), and for StatefulSet fields that the operator did not apply
+/// (`strays`).
 pub(super) fn without_idle_fields(kind: Kind, mut object: DynamicObject) -> DynamicObject {
     let is_binding = kind == Kind::Secret && object.data["type"] == BINDING_TYPE;
     for entry in object.metadata.managed_fields.iter_mut().flatten() {

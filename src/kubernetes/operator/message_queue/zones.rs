@@ -1,5 +1,5 @@
-//! Where brokers are. They spread the mirrors of every queue over zones, and nobody else can tell them which these are: what a
-//! zone is says the spec (`topologySpread`), which machine a pod is on Kubernetes, and both may change.
+//! Reports zones to the brokers, which spread each queue's mirrors over them. Only the operator can do that: the spec
+//! defines what a zone is (`topologySpread`), Kubernetes knows each pod's machine, and both may change.
 
 use ferrymq_admin_api::ZoneOfNode;
 use ferrymq_api::Cluster;
@@ -13,7 +13,7 @@ use crate::{
     names,
 };
 
-/// Tells the cluster of one broker that is elsewhere than the others think; the next reconcile tells of the next one.
+/// Reports one broker whose zone differs from what the cluster believes; the next reconcile reports the next one.
 pub(crate) async fn tell(cluster: &Cluster, observed: &Observed) -> Result<(), ReconcileError> {
     let Some(moved) = moved(observed) else { return Ok(()) };
     let Some(ordinal) = serving(observed).first().copied() else { return Ok(()) };
@@ -28,10 +28,11 @@ pub(crate) async fn tell(cluster: &Cluster, observed: &Observed) -> Result<(), R
     Ok(())
 }
 
-/// A broker that is in another zone than its cluster knows. Of a machine that says nothing, what was known last holds.
+/// Finds a broker whose zone differs from what its cluster knows. If a machine reports no zone, the last known one
+/// stays.
 fn moved(observed: &Observed) -> Option<ZoneOfNode> {
     let view = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some())?;
-    // One of an earlier version would pass over it, and place shards otherwise than the others do.
+    // A broker of an earlier version would ignore the update, and place shards differently from the others.
     let version = view.nodes.first()?.version.as_ref()?;
     if view.nodes.iter().any(|node| node.version.as_ref() != Some(version)) {
         return None;

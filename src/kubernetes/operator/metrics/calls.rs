@@ -1,4 +1,4 @@
-//! A layer of the client, which counts what is asked of the API server.
+//! A client layer that counts requests to the API server.
 
 use std::{
     future::Future,
@@ -12,7 +12,7 @@ use tower::{Layer, Service};
 
 use super::Labels;
 
-/// Counts by verb and status. Cheap to clone; the same counts.
+/// Counts by verb and status. Cheap to clone; clones share the counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Calls(Family<Labels<2>, Counter>);
 
@@ -67,7 +67,7 @@ where
     }
 }
 
-/// As the API server names what is done; a list counts as a get.
+/// Returns the request's Kubernetes verb. A list counts as a get.
 fn verb<B>(request: &Request<B>) -> &'static str {
     let watches = || request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
     match *request.method() {

@@ -1,4 +1,4 @@
-//! Clusters as their statuses say, looked up at each scrape: one that is gone is gone from the next page.
+//! Cluster metrics, read from the statuses at each scrape, so that a deleted cluster is absent from the next one.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,7 @@ use crate::{
     watched::{Resources, resources},
 };
 
-/// What the watches know, once this operator leads.
+/// The stores of the watches, set once this operator leads.
 #[derive(Clone)]
 pub(super) struct Clusters(pub(super) Arc<OnceLock<Vec<Stores>>>);
 
@@ -74,7 +74,7 @@ fn labels((namespace, name): &Key) -> Labels<'_> {
     vec![("namespace", namespace.as_str()), ("messagequeue", name.as_str())]
 }
 
-/// Each condition has three series, one of which is 1: none comes and goes.
+/// Writes three series per condition, one of which is 1, so that no series appears or disappears.
 fn write_conditions(encoder: &mut DescriptorEncoder<'_>, clusters: &[Arc<MessageQueue>]) -> fmt::Result {
     let help = "1 for the status that a condition of a MessageQueue has, 0 for those that it has not.";
     let mut metric = encoder.encode_descriptor("cluster_condition", help, None, MetricType::Gauge)?;
@@ -105,7 +105,7 @@ fn gauge(
     Ok(())
 }
 
-/// Counts resources by the cluster that they are of.
+/// Counts resources by cluster.
 fn of_clusters<'a>(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
@@ -128,12 +128,12 @@ fn of_clusters<'a>(
     Ok(())
 }
 
-/// Watches that know of one of each.
+/// Returns sample stores with one cluster, one topic and one user.
 pub(super) fn sample() -> Stores {
     Stores { clusters: store(CLUSTER), topics: store(TOPIC), users: store(USER), backups: resources().0 }
 }
 
-/// Its stop is refused, and one of its three brokers fails.
+/// A cluster whose scale-down to zero is refused, with one of its three brokers failing.
 const CLUSTER: &str = r#"{"metadata": {"name": "orders", "namespace": "shop"},
     "spec": {"replicas": 0, "storage": {"size": "1Gi"}},
     "status": {"nodes": [{"name": "orders-0", "state": "Serving"}, {"name": "orders-1", "state": "Serving"},

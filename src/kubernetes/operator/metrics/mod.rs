@@ -1,11 +1,11 @@
-//! The operator in figures, as the text of OpenMetrics.
+//! The operator's metrics, in the OpenMetrics text format.
 //!
 //! | file | what is in it |
 //! |---|---|
 //! | `calls.rs` | [`Calls`]: a client layer that counts requests to the API server |
 //! | `clusters.rs` | per-cluster metrics, read from the statuses at each scrape |
 //!
-//! As many series as there are kinds, verbs and clusters: none of a `Topic` or a `User` alone.
+//! The number of series grows with kinds, verbs and clusters. There is no series per `Topic` or `User`.
 
 mod calls;
 mod clusters;
@@ -37,7 +37,7 @@ const RECONCILE_SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 
 type Labels<const N: usize> = [(&'static str, String); N];
 type Durations = Family<Labels<1>, Histogram, fn() -> Histogram>;
 
-/// What the operator counts. Cheap to clone; the same counts.
+/// The operator's metrics. Cheap to clone; clones share the counters.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     registry: Arc<Registry>,
@@ -49,7 +49,7 @@ pub(crate) struct Metrics {
     clusters: Clusters,
 }
 
-/// What the watches of a scope know.
+/// The watch caches of one scope.
 #[derive(Clone)]
 pub(crate) struct Stores {
     pub(crate) clusters: Resources<MessageQueue>,
@@ -103,12 +103,12 @@ impl Metrics {
         registry
     }
 
-    /// The layer of the client that counts.
+    /// Returns the client layer that counts requests.
     pub(crate) fn calls(&self) -> &Calls {
         &self.calls
     }
 
-    /// This operator acts from now on, by what these watches know.
+    /// Marks this operator as the leader, and reports cluster metrics from `stores` from now on.
     pub(crate) fn lead(&self, stores: Vec<Stores>) {
         self.leader.set(1);
         // Only the first time: a process leads once.
@@ -136,7 +136,7 @@ impl Metrics {
         outcome
     }
 
-    /// All of it, as text.
+    /// Renders all metrics as text.
     pub(crate) fn page(&self) -> Result<String, String> {
         let mut page = String::new();
         text::encode(&mut page, &self.registry).map_err(|error| format!("the metrics were not written: {error}"))?;
@@ -144,11 +144,11 @@ impl Metrics {
     }
 }
 
-/// The page of an operator that has one of everything: what there is to see, for the reference.
+/// Renders a sample page with one of every metric, for the reference documentation.
 ///
 /// # Errors
 ///
-/// A sentence.
+/// A message, if encoding fails.
 pub fn sample_metrics() -> Result<String, String> {
     let metrics = Metrics::default();
     let kind = || ("kind", "MessageQueue".to_owned());

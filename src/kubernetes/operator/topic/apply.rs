@@ -1,4 +1,4 @@
-//! What is done for a topic, by the broker's admin API.
+//! Applies changes to a topic through the broker's admin API.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Carries out what is to be declared; what was decided otherwise stays what it is.
+/// Carries out a `Declare` plan and returns the outcome. Returns any other plan unchanged.
 pub(crate) async fn carry_out(
     resource: &Topic,
     topic: &CheckedTopic,
@@ -45,7 +45,8 @@ pub(crate) async fn carry_out(
                     warn_of_leftovers(topic, before, context).await;
                 }
             }
-            // Only where something was put right: else two that name each other's exchanges could wake each other for ever.
+            // Only if the topic just came into sync. Otherwise two topics that name each other's exchanges could wake
+            // each other for ever.
             if view.in_sync && link.view.as_ref().is_none_or(|before| !before.in_sync) {
                 context.links.announce_exchange(topic).await;
             }
@@ -58,7 +59,7 @@ pub(crate) async fn carry_out(
                     ("TopicDeclared", format!("cluster {} has topic {} as it is asked for", topic.cluster, topic.name))
                 }
             };
-            // Of a drift that is mended nothing else tells.
+            // This event is the only report of a repaired drift.
             if declare.drift.is_some() || context.routine_event_is_due() {
                 context.tell(resource, EventType::Normal, reason, "Declare", note).await;
             }
@@ -68,8 +69,8 @@ pub(crate) async fn carry_out(
     }
 }
 
-/// Declares a topic. Where its queues are those of one whose resource is no more, that is given up as its going would have done:
-/// all of it stays, and is nobody's. Not for one that would refuse them then.
+/// Declares a topic. If its queues belong to a topic whose resource is gone, releases that topic as its deletion would
+/// have: everything stays, without an owner. Releases nothing if `topic` would then refuse to adopt the queues.
 async fn declare_over_left_behind(
     topic: &CheckedTopic,
     link: &Link,
@@ -100,7 +101,7 @@ async fn declare_over_left_behind(
     declare_topic(topic, link, declare, &moving).await
 }
 
-/// A queue of these others that is there, and that a topic asks for, does not have so far, and does not adopt.
+/// Returns an existing queue of `others` that `topic` asks for, does not have yet, and refuses to adopt.
 fn not_adopted<'a>(topic: &'a CheckedTopic, link: &Link, others: &[Arc<TopicView>]) -> Option<&'a str> {
     if topic.adoption != AdoptionPolicy::Refuse {
         return None;
@@ -119,7 +120,8 @@ async fn declare_topic(
     let wanted = topic.declaration();
     let sent = |declaration: &TopicDeclaration| TopicDeclaration { moving: moving.to_vec(), ..declaration.clone() };
     if declare.declaration != wanted {
-        // It may have been taken over since it was seen: declaring less would give up the queues that it has got.
+        // Try the full declaration first. The topic may have been taken over since it was observed, and declaring less
+        // would give up the queues it has gained.
         let outcome = link.client.declare_topic(&sent(&wanted)).await;
         let refusal = outcome.as_ref().err().and_then(CallError::refusal);
         if !refusal.is_some_and(|refusal| matches!(refusal.reason, Refusal::Owned | Refusal::Incompatible)) {
@@ -127,11 +129,11 @@ async fn declare_topic(
         }
     }
     if let Some(stale) = &declare.stale_owner {
-        // Made by a resource that is no more, and retained: it becomes nobody's, and this one's then.
+        // The topic was retained from a resource that is gone. Release it, so that this resource can own it.
         link.client.remove_topic(&removal(topic, stale, false, false)).await?;
     }
     let view = link.client.declare_topic(&sent(&declare.declaration)).await?;
-    // From now on nothing else is adopted, where the spec says so.
+    // Finish with the spec's own adoption policy, so that nothing more is adopted if it forbids that.
     if declare.declaration == wanted { Ok(view) } else { link.client.declare_topic(&sent(&wanted)).await }
 }
 
@@ -157,8 +159,8 @@ fn removal(topic: &CheckedTopic, owner: &str, delete: bool, only_if_empty: bool)
     }
 }
 
-/// Does with a topic as its deletion policy says, but for what its [`Heirs`] take. Returns why the resource has to stay for now, or
-/// nothing where it may go.
+/// Applies the deletion policy to a topic, except for what its [`Heirs`] take. Returns why the resource must stay for
+/// now, or `None` if it may be deleted.
 pub(crate) async fn remove(
     resource: &Topic,
     topic: &CheckedTopic,
@@ -170,7 +172,7 @@ pub(crate) async fn remove(
         DeletionPolicy::Delete => (true, false),
         DeletionPolicy::DeleteIfEmpty => (true, true),
     };
-    // A topic that stays can be released later by whoever declares it next; one that is to go must be waited for.
+    // Only a deletion must wait. A retained topic can be released later by the next resource that declares it.
     let waits = |why: &str| Ok(delete.then(|| Plan::ClusterNotReady(format!("the deletion waits: {why}"))));
     match observed.cluster.parting(&topic.cluster) {
         _ if observed.namespace_going => return Ok(None),
@@ -182,10 +184,11 @@ pub(crate) async fn remove(
     let heirs = Heirs::of(resource, context);
     let (delete, only_if_empty) = if heirs.take_all_of(resource) { (false, false) } else { (delete, only_if_empty) };
     let edited = if delete { None } else { declare_last_edit(resource, observed, link, context).await };
-    // The brokers may not have heard of the last edit. From the resource: what was checked of it has no queues.
+    // The brokers may not have the last edit. Take the queues from `resource`, because `topic` was checked without
+    // them.
     let mut queues: Vec<String> = resource.spec.queues.iter().map(|queue| queue.name.clone()).collect();
     if delete && !only_if_empty {
-        // One that is not named keeps its messages, and loses the bindings of this topic.
+        // A queue left out of this list keeps its messages, and loses this topic's bindings.
         queues.retain(|queue| !heirs.take_queue(queue));
     }
     let queues = Some(queues);
@@ -203,7 +206,8 @@ pub(crate) async fn remove(
         }
         Err(error) => match error.refusal().map(|refusal| refusal.reason) {
             Some(Refusal::NotEmpty) => {
-                // Only behind this answer: the topic stays, and the broker has made again what a removal took of it.
+                // Declare only after this answer: the topic stays, and the broker has recreated whatever a removal took
+                // from it.
                 if has_all_that_it_names(resource, link) {
                     declare_last_edit(resource, observed, link, context).await;
                 }
@@ -215,8 +219,8 @@ pub(crate) async fn remove(
     }
 }
 
-/// Whether the topic has all queues and partitions of the spec. One that is to be deleted must get no more: they could be
-/// somebody's, and would go with it.
+/// Whether the topic has all queues and partitions of the spec. A topic that is being deleted must not gain any: they
+/// could belong to somebody else, and would be deleted with it.
 fn has_all_that_it_names(resource: &Topic, link: &Link) -> bool {
     let Some(view) = &link.view else { return false };
     let (wanted, told) = (&resource.spec, &view.declaration);
@@ -224,11 +228,11 @@ fn has_all_that_it_names(resource: &Topic, link: &Link) -> bool {
         && wanted.queues.iter().all(|queue| told.queues.iter().any(|has| has.name == queue.name))
 }
 
-/// Tells the brokers of an edit that they have not heard, of a topic that is to be given up, or waits to be empty: nobody would
-/// later. A queue that was taken out would stay bound, and partitions be trimmed by the retention of before.
+/// Declares the pending edit of a topic that is about to be released or is waiting to be empty, since nothing would do
+/// so later. Otherwise a removed queue would stay bound, and partitions would be trimmed by the old retention.
 ///
-/// All of the edit, or nothing: what such a queue got may be meant for another one now, and would go nowhere. Gives the topic
-/// as it is then, where the brokers have taken an edit.
+/// Declares the whole edit or nothing: the messages of a removed queue may now be meant for another queue, and would go
+/// nowhere. Returns the updated view if the brokers accepted an edit.
 async fn declare_last_edit(
     resource: &Topic,
     observed: &Observed,

@@ -5,14 +5,15 @@ use ferrymq_api::{CheckedTopic, Reason};
 
 /// The condition `AttributesInForce`.
 pub(super) struct Finding {
-    /// [`Reason::Declared`] where all is well.
+    /// [`Reason::Declared`] if all is well.
     pub(super) reason: Reason,
     pub(super) message: String,
     /// The spec itself names an exchange that is missing, so the topic is not ready.
     pub(super) blocks: bool,
 }
 
-/// Returns whether a broker has answered a declaration without its attributes, as one does that does not know them.
+/// Returns whether the broker's answer to a declaration lacks the attributes, as happens if the broker does not support
+/// them.
 pub(super) fn were_ignored(topic: &CheckedTopic, view: &TopicView) -> bool {
     let mut asked = topic.queues.iter().filter(|queue| queue.attributes.is_some());
     asked.any(|queue| queue.attributes.as_deref() != declared(view, &queue.name))
@@ -22,7 +23,7 @@ fn declared<'a>(view: &'a TopicView, queue: &str) -> Option<&'a Attributes> {
     view.declaration.queues.iter().find(|it| it.name == queue)?.attributes.as_deref()
 }
 
-/// Compares what was declared with what is in force. Returns nothing where no attribute is set and no exchange is missing.
+/// Compares declared with effective attributes. Returns `None` if no attribute is set and no exchange is missing.
 pub(super) fn compare(view: &TopicView) -> Option<Finding> {
     let (mut missing, mut overridden, mut blocks) = (Vec::new(), Vec::new(), false);
     for queue in &view.queues {

@@ -1,5 +1,5 @@
-//! The only reads of a reconcile: the topic's cluster, the other topics, and what the broker has. All of it is known
-//! already; the API server is asked only before a topic goes whose cluster stays.
+//! All reads of a reconcile: the topic's cluster, the other topics, and the broker's view. They come from caches; the
+//! API server is called only before deleting a topic whose cluster stays.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -16,20 +16,20 @@ use crate::{
     watched::Resources,
 };
 
-/// What there is of a topic, and around it.
+/// The observed state of a topic and its surroundings.
 #[derive(Default)]
 pub(crate) struct Observed {
     /// Its cluster.
     pub(crate) cluster: ClusterState,
-    /// The whole namespace goes.
+    /// The whole namespace is being deleted.
     pub(crate) namespace_going: bool,
-    /// A topic of the same name in the same cluster that goes before this one.
+    /// A topic with the same name in the same cluster that takes precedence over this one.
     pub(crate) rival: Option<String>,
-    /// A broker that answers, and what it has of the topic.
+    /// A responsive broker, and its view of the topic.
     pub(crate) link: Option<Link>,
-    /// Why none does.
+    /// Why no broker answers.
     pub(crate) silence: String,
-    /// The owner that the broker knows is a Topic that there is.
+    /// The owner known to the broker is an existing Topic.
     pub(crate) owner_lives: bool,
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn read(topic: &CheckedTopic, context: &Context) -> Observed {
     within(cluster, topic, context).await
 }
 
-/// The other topics, and what the broker has, where this is the cluster.
+/// Observes the other topics and the broker's view, given the state of the cluster.
 async fn within(cluster: ClusterState, topic: &CheckedTopic, context: &Context) -> Observed {
     let mut observed = Observed { cluster, ..Observed::default() };
     if matches!(observed.cluster, ClusterState::Formed(_)) {
@@ -53,7 +53,7 @@ async fn within(cluster: ClusterState, topic: &CheckedTopic, context: &Context) 
     observed
 }
 
-/// What has to be known before a topic goes.
+/// Reads what the deletion of a topic depends on.
 pub(crate) async fn for_removal(
     resource: &Topic,
     topic: &CheckedTopic,
@@ -70,14 +70,14 @@ pub(crate) async fn for_removal(
     Ok(within(cluster, topic, context).await)
 }
 
-/// Another topic of the same name in the same cluster, where it goes first.
+/// Returns another topic with the same name in the same cluster, if it takes precedence.
 fn rival(topic: &CheckedTopic, view: Option<&TopicView>, context: &Context) -> Option<String> {
     let namesakes = context.topics.naming([topic.name.as_str()], |other| name_of(other) == Some(topic.name.as_str()));
     let is_in_one_host = |other: &Topic| is_neighbour(other, topic) && other.spec.virtual_host == topic.virtual_host;
     siblings::rival(&namesakes, &topic.uid, view.map(|view| &view.declaration.owner), is_in_one_host)
 }
 
-/// The topics that want the name or a queue of this one.
+/// Returns the topics that want the name or a queue of `gone`.
 pub(crate) fn successors(gone: &Topic, all: &Resources<Topic>) -> Vec<Arc<Topic>> {
     let queues: BTreeSet<&str> = gone.spec.queues.iter().map(|queue| queue.name.as_str()).collect();
     all.naming(queues.iter().copied().chain(name_of(gone)), |other| {
@@ -88,15 +88,15 @@ pub(crate) fn successors(gone: &Topic, all: &Resources<Topic>) -> Vec<Arc<Topic>
     })
 }
 
-/// The topics for the same cluster as this one that name any of these queues, in whichever virtual host.
+/// Returns the topics of the same cluster as `topic` that name any of `queues`, in any virtual host.
 pub(crate) fn wanting_queues(topic: &CheckedTopic, queues: &[&str], all: &Resources<Topic>) -> Vec<Arc<Topic>> {
     all.naming(queues.iter().copied(), |other| {
         is_neighbour(other, topic) && other.spec.queues.iter().any(|queue| queues.contains(&queue.name.as_str()))
     })
 }
 
-/// The topics that have a queue of this one, and whose resources went without the brokers being told. Not one that awaits its owner
-/// after a restore, nor one that another resource is about to take over.
+/// Returns the topics that hold a queue of `topic` and whose resources were deleted without informing the brokers.
+/// Excludes those that await their owner after a restore, or that another resource is about to take over.
 pub(crate) fn left_behind(topic: &CheckedTopic, context: &Context) -> Vec<Arc<TopicView>> {
     let mut others = context.links.sharing_queues(topic);
     others.retain(|view| {

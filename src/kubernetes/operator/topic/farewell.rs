@@ -1,11 +1,11 @@
-//! What is told of a topic whose resource goes. Pure.
+//! The event for a topic whose resource is deleted. Pure.
 
 use ferrymq_api::CheckedTopic;
 
 use crate::topic::dereference::Observed;
 
-/// The reason and the note of the event. A removal of what is not the resource's own does nothing, and is answered as any other:
-/// only what was seen before tells them apart.
+/// Returns the event's reason and note. Removing a topic that the resource does not own does nothing but still
+/// succeeds, so only the state observed beforehand tells the cases apart.
 pub(super) fn farewell(topic: &CheckedTopic, observed: &Observed, delete: bool) -> (&'static str, String) {
     let (name, cluster) = (&topic.name, &topic.cluster);
     let view = observed.link.as_ref().and_then(|link| link.view.as_ref());

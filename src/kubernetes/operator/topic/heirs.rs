@@ -1,5 +1,6 @@
-//! Who waits for what a `Topic` has that is being deleted, as after a rename. Its deletion policy is for what nobody asks for any
-//! more: it must not cost the messages of a queue that another resource names.
+//! Finds the resources that will take over from a `Topic` that is being deleted, for example after a rename. Its
+//! deletion policy covers only what nobody wants any more: it must not delete the messages of a queue that another
+//! resource names.
 
 use std::sync::Arc;
 
@@ -7,11 +8,11 @@ use ferrymq_api::{AdoptionPolicy, Topic};
 
 use crate::{context::Context, index::name_of, topic::dereference::successors};
 
-/// The topics that want the name or a queue of one that goes, would adopt it, and do not go themselves.
+/// The topics that want the name or a queue of a deleted topic, would adopt it, and are not being deleted themselves.
 pub(super) struct Heirs(Vec<Arc<Topic>>);
 
 impl Heirs {
-    /// By the watch, which tells of one that was made before it tells of a deletion that came later.
+    /// Finds the heirs in the watch cache. The watch is ordered, so it reports a creation before a later deletion.
     pub(super) fn of(going: &Topic, context: &Context) -> Self {
         let mut heirs = successors(going, &context.topics);
         heirs.retain(|other| {
@@ -22,8 +23,8 @@ impl Heirs {
         Self(heirs)
     }
 
-    /// Whether one of them asks for all that the topic has. With any less, something would stay that is nobody's, and be fed for
-    /// ever; or the heir would be refused.
+    /// Whether one heir asks for everything that `going` has. With less, something would remain without an owner and
+    /// receive messages for ever, or the heir would be refused.
     pub(super) fn take_all_of(&self, going: &Topic) -> bool {
         self.0.iter().any(|heir| {
             name_of(heir) == name_of(going)
@@ -34,7 +35,7 @@ impl Heirs {
         })
     }
 
-    /// Whether one of them asks for this queue.
+    /// Whether an heir asks for the queue `name`.
     pub(super) fn take_queue(&self, name: &str) -> bool {
         self.0.iter().any(|heir| has_queue(heir, name))
     }

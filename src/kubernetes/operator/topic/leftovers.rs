@@ -1,5 +1,6 @@
-//! The queues that a topic leaves to nobody when it passes from one resource to the next. The brokers forget what was declared, so
-//! it can be told only then. They are not unbound: they may be retained to be fed.
+//! Warns of queues left without an owner when a topic passes from one resource to the next. That is the only time to
+//! warn, because the brokers forget the old declaration. The queues stay bound: they may have been retained to keep
+//! receiving messages.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,7 +10,8 @@ use kube::runtime::events::EventType;
 
 use crate::{context::Context, index::name_of, topic::dereference::is_neighbour};
 
-/// A topic was given up, and was like this before. Warns those that want its name of the queues that no resource names.
+/// Called after a topic was released, with its previous view in `before`. Warns the resources that want its name about
+/// queues that no resource names.
 pub(super) async fn warn_of_leftovers(topic: &CheckedTopic, before: &TopicView, context: &Context) {
     let Some(note) = note(topic, before, context) else { return };
     for successor in namesakes(topic, context) {
@@ -29,7 +31,7 @@ fn namesakes(topic: &CheckedTopic, context: &Context) -> Vec<Arc<Topic>> {
     context.topics.naming([name], |other| name_of(other) == Some(name) && stays_beside(other, topic))
 }
 
-/// The names come last, as a long note is cut.
+/// The queue names come last, because a long note is truncated.
 fn note(topic: &CheckedTopic, before: &TopicView, context: &Context) -> Option<String> {
     let mut left: BTreeSet<&str> = before.queues.iter().map(|queue| queue.name.as_str()).collect();
     let others = context.topics.naming(left.iter().copied(), |other| stays_beside(other, topic));

@@ -32,13 +32,14 @@ use crate::{
     topic::{dereference::Observed, plan::Plan},
 };
 
-/// How often a topic is looked at whose broker has what it asks for: brokers tell what changes.
+/// The requeue delay for a topic that is in sync. It can be long, because brokers report changes.
 const SLOW: Duration = Duration::from_secs(300);
 
-/// How soon one is looked at of which something was just written, if the watch does not tell of that before.
+/// The requeue delay after a write to the resource, unless the watch reports the write sooner.
 const QUICK: Duration = Duration::from_secs(1);
 
-/// Brings one `Topic` a step closer to its spec, or lets it go. Idempotent: may be stopped at any line and run again.
+/// Brings one `Topic` a step closer to its spec, or handles its deletion. Idempotent: may be stopped at any line and
+/// run again.
 pub(crate) async fn reconcile(resource: Arc<Topic>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let step = step(&resource, &context).await?;
     Ok(context.after_step(&*resource, step))
@@ -70,20 +71,20 @@ async fn step(resource: &Topic, context: &Context) -> Result<Step, ReconcileErro
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })
 }
 
-/// Adds the finalizer: before anything is made in the broker, and again after `kubectl replace`, whatever else is in the way. Else
-/// a resource could go and leave its topic behind.
+/// Adds the finalizer. This happens before anything is created in the broker, and again after `kubectl replace`
+/// regardless of other problems. Otherwise deleting the resource could leave its topic behind.
 async fn hold(resource: &Topic, context: &Context) -> Result<Step, ReconcileError> {
     finalizers::add(resource, TOPIC_FINALIZER, context).await?;
     Ok(Step::Done(Action::requeue(QUICK)))
 }
 
-/// The resource is being deleted: does with the topic as its policy says, and drops the finalizer. Where the cluster is gone
-/// or going, or the whole namespace is, there is nothing left to do, and nothing is waited for.
+/// Handles deletion: applies the deletion policy to the topic and removes the finalizer. If the cluster or the whole
+/// namespace is gone or being deleted, there is nothing to do or wait for.
 async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileError> {
     if !finalizers::has(resource, TOPIC_FINALIZER) {
         return Ok(Step::Done(Action::await_change()));
     }
-    // What the brokers have goes by its name, which is what it was, whatever became of the rest of the spec.
+    // The brokers identify the topic by its name, which is unchanged even if the rest of the spec has become invalid.
     let mut named = resource.clone();
     (named.spec.mirrors, named.spec.partitions, named.spec.retention) = (None, 0, None);
     (named.spec.bindings, named.spec.queues) = (Vec::new(), Vec::new());
@@ -92,12 +93,13 @@ async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileEr
         return Ok(Step::Done(Action::await_change()));
     };
     let observed: Observed = dereference::for_removal(resource, &topic, context).await?;
-    // Not as the watch has it: while the deletion waited, the policy may have been changed, or the finalizer taken off.
+    // Reread from the API server: while the deletion waited, the policy may have changed or the finalizer been removed.
     let current = match observed.cluster.parting(&topic.cluster) {
         Parting::Tell => finalizers::current(resource, TOPIC_FINALIZER, context).await?,
         Parting::Free | Parting::Wait(_) => Some(resource.clone()),
     };
-    // Heirs are known by the watch: until that has told of this policy, it may not have told of one that was made before.
+    // Heirs come from the watch. Until it has reported the current policy, it may also lack an heir that was created
+    // earlier.
     let watched = resource.spec.deletion_policy;
     let deletes_more = |it: &Topic| match it.spec.deletion_policy {
         DeletionPolicy::Retain => false,

@@ -1,7 +1,8 @@
-//! Queues that an edit moves to another `Topic`. One that is given up is unbound, and misses what is published until the other
-//! one is declared: so all of the edit is refused for as long as that is known to be.
+//! Queues that an edit moves to another `Topic`. A released queue is unbound, and misses messages until the other topic
+//! is declared. So the whole edit is refused for as long as the other topic is known to be refused.
 //!
-//! Every such wait leads back to a spec that a person has to mend. Topics that only wait for each other are not held up here.
+//! Every such wait traces back to a spec that a person has to fix. Topics that only wait for each other are not blocked
+//! here.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,10 +18,11 @@ use crate::{
     },
 };
 
-/// The most topics that are asked whether their edits wait, and whether they lack a queue; those beyond count as if they did not.
+/// The limit on topics that are checked for a waiting edit, and for a missing queue. Further topics are assumed to have
+/// neither.
 const MOST_ASKED: usize = 64;
 
-/// The plan, or a conflict in its place where it would give up a queue that has to be kept.
+/// Returns `plan`, or a conflict if it would release a queue that must be kept.
 pub(super) fn checked(plan: Plan, topic: &CheckedTopic, observed: &Observed, context: &Context) -> Plan {
     let view = observed.link.as_ref().and_then(|link| link.view.as_deref());
     let (Plan::Declare(_), Some(view)) = (&plan, view) else { return plan };
@@ -28,8 +30,9 @@ pub(super) fn checked(plan: Plan, topic: &CheckedTopic, observed: &Observed, con
     edits.kept_queue(topic, view).map_or(plan, Plan::Conflict)
 }
 
-/// The queues that an edit takes out and that another topic would adopt: the brokers are not to delete them for being empty. Not
-/// where that one asks for other mirrors, which only a queue that is made anew gets.
+/// Returns the queues that an edit removes and another topic would adopt, so that the brokers do not delete them for
+/// being empty. Excludes a queue if that topic wants a different number of mirrors, which requires recreating the
+/// queue.
 pub(super) fn awaited(
     topic: &CheckedTopic,
     view: Option<&TopicView>,
@@ -47,22 +50,22 @@ pub(super) fn awaited(
     left_out.into_iter().filter(|queue| takers.iter().any(|taker| names(taker, queue))).map(str::to_owned).collect()
 }
 
-/// The edits that one depends on.
+/// Tracks the edits that an edit depends on.
 struct Edits<'a> {
     context: &'a Context,
-    /// Whether each waits, by the uid of its topic. Not while that is being found out: none waits for itself.
+    /// Whether each edit waits, by topic uid. `false` while it is being evaluated, so that no edit waits for itself.
     waiting: BTreeMap<String, bool>,
-    /// How often one was asked whether it lacks a queue: that goes through all topics of the cluster.
+    /// The number of checks for a missing queue so far. Each scans all topics of the cluster.
     searches: usize,
 }
 
 impl Edits<'_> {
-    /// Why a topic has to keep a queue that it names no more.
+    /// Returns why `topic` must keep a queue that it no longer names.
     fn kept_queue(&mut self, topic: &CheckedTopic, view: &TopicView) -> Option<String> {
         if !may_own(topic, view) {
             return None;
         }
-        // One without keys is unbound already, by an attempt that was interrupted.
+        // A queue without routing keys was already unbound by an interrupted attempt.
         let bound = view.declaration.queues.iter().filter(|had| !had.routing_keys.is_empty());
         let mut left_out: Vec<&str> = bound.map(|had| had.name.as_str()).collect();
         left_out.retain(|name| !names(topic, name) && view.queues.iter().any(|there| there.name == *name));
@@ -80,8 +83,8 @@ impl Edits<'_> {
         })
     }
 
-    /// Why a topic would not get a queue that is given up now. Also one that is empty may stay, and have to be adopted: a client
-    /// may have bound it, or a message may come before it is deleted.
+    /// Returns why `taker` would not get a queue that is released now. Even an empty queue may survive and need
+    /// adoption: a client may have bound it, or a message may arrive before it is deleted.
     fn refusal(&mut self, taker: &CheckedTopic) -> Option<String> {
         self.searches += 1;
         let sharing = if self.searches <= MOST_ASKED { self.context.links.sharing_queues(taker) } else { Vec::new() };
@@ -95,8 +98,8 @@ impl Edits<'_> {
         self.waits(taker, &view).then(|| "its own edit waits; do as its status says".to_owned())
     }
 
-    /// Why a topic would not get a queue that it names from this other one. Not just because that has yet to give it up: two that
-    /// each give one to the same topic would wait for each other.
+    /// Returns why `taker` would not get a queue that it names from the topic in `view`. That the queue is not released
+    /// yet is no reason: two topics that each give a queue to the same taker would wait for each other.
     fn lacked_queue(&mut self, taker: &CheckedTopic, view: &TopicView) -> Option<String> {
         let told = &view.declaration;
         let name = told.name.as_str();
@@ -116,7 +119,8 @@ impl Edits<'_> {
         })
     }
 
-    /// Whether the edit of a topic is refused for a queue that it has to keep: it takes and gives up no other one then.
+    /// Whether the edit of `topic` is refused because it must keep a queue. It then neither takes nor releases any
+    /// other queue.
     fn waits(&mut self, topic: &CheckedTopic, view: &TopicView) -> bool {
         if let Some(waits) = self.waiting.get(&topic.uid) {
             return *waits;
@@ -131,13 +135,14 @@ impl Edits<'_> {
     }
 }
 
-/// One that awaits its owner, as after a restore, goes to a resource of its name.
+/// A topic that awaits its owner, for example after a restore, goes to a resource with its name.
 fn may_own(topic: &CheckedTopic, view: &TopicView) -> bool {
     let owner = &view.declaration.owner.uid;
     owner.is_empty() || *owner == topic.uid
 }
 
-/// Those of these that have other names in a topic's virtual host, are valid and do not go, in an order that stays.
+/// Returns the topics in `among` that share the virtual host of `topic`, have a different name, are valid and are not
+/// being deleted. The order is stable.
 fn neighbours(topic: &CheckedTopic, among: &[Arc<Topic>]) -> Vec<CheckedTopic> {
     let found = among.iter().filter(|other| {
         is_neighbour(other, topic)

@@ -1,4 +1,5 @@
-//! Whether the namespace of a topic goes. Thousands of topics go with one, and the API server is not asked for each.
+//! Caches whether a topic's namespace is being deleted, so that its thousands of topics do not each call the API
+//! server.
 
 use std::{
     collections::HashMap,
@@ -13,10 +14,10 @@ use tokio::time::Instant;
 
 use crate::{cluster_state, error::ReconcileError};
 
-/// For how long what was heard of a namespace is kept.
+/// How long the state of a namespace is cached.
 const KEPT: Duration = Duration::from_secs(2);
 
-/// What was heard of namespaces a moment ago, by name.
+/// The recently read state of namespaces, by name.
 #[derive(Default)]
 pub(crate) struct Namespaces(Mutex<HashMap<String, Heard>>);
 
@@ -26,7 +27,8 @@ struct Heard {
 }
 
 impl Namespaces {
-    /// Whether a topic's namespace goes, or is gone. That it does not is of now: brokers are told to delete by that.
+    /// Whether a topic's namespace is being deleted or is gone. `false` never comes from the cache, because it leads to
+    /// deletions in the brokers.
     pub(super) async fn is_going(&self, topic: &Topic, client: &Client) -> Result<bool, ReconcileError> {
         if self.remembered(topic) == Some(true) {
             return Ok(true);
@@ -41,7 +43,7 @@ impl Namespaces {
         Ok(is_going)
     }
 
-    /// The same, where it does no harm to hear of it a moment later, or not at all.
+    /// Like `is_going`, for callers that can afford to learn of the deletion a little later, or not at all.
     pub(super) async fn is_known_to_go(&self, topic: &Topic, client: &Client) -> bool {
         match self.remembered(topic) {
             Some(is_going) => is_going,
@@ -53,7 +55,7 @@ impl Namespaces {
         let all = self.heard();
         let heard = all.get(topic.metadata.namespace.as_deref()?).filter(|heard| heard.at.elapsed() < KEPT)?;
         let Some(since) = &heard.going_since else { return Some(false) };
-        // One that was made since may be in the next namespace of that name.
+        // A topic created since then may be in a new namespace with the same name.
         (topic.metadata.creation_timestamp.as_ref()? < since).then_some(true)
     }
 

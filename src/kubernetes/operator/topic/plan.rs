@@ -1,4 +1,4 @@
-//! What may happen to a topic now. Pure.
+//! Decides the next action for a topic. Pure.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use crate::{
     topic::dereference::Observed,
 };
 
-/// What may happen to a topic now; and, once it was tried, what became of it.
+/// The next action for a topic or, once that was attempted, its outcome.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Plan {
-    /// The spec cannot be.
+    /// The spec is invalid.
     Invalid(String),
     /// The cluster is not there.
     ClusterNotFound(String),
@@ -25,41 +25,41 @@ pub(crate) enum Plan {
     MirrorsWouldNotFit(String),
     /// Another resource has the name or a queue, or cannot take a queue that this one is to give up.
     Conflict(String),
-    /// The broker has something of that name that is not what is asked for.
+    /// The broker has an object with that name that does not match the spec.
     Incompatible(String),
     /// The broker lacks something that the spec names, which may be on its way: the exchange of a `Topic` that was applied with it.
     Lacks(String),
-    /// The broker has taken the topic without the attributes of its queues.
+    /// The broker accepted the topic but ignored the attributes of its queues.
     BrokersTooOld,
     /// Its deletion waits, because it is not empty.
     NotEmpty(String),
     /// Nothing is changed while the cluster is paused.
     Paused(Option<Arc<TopicView>>),
-    /// The broker is to be told.
+    /// The topic must be declared to the broker.
     Declare(Box<Declare>),
     /// The broker has what is asked for.
     Settled {
-        /// As it is.
+        /// The broker's view of the topic.
         view: Arc<TopicView>,
-        /// Mirrors of a queue that says nothing of it.
+        /// The default number of mirrors of a queue.
         default_mirrors: Option<i32>,
     },
 }
 
 impl Plan {
-    /// Whether the resource must not go without the brokers being told.
+    /// Whether the brokers must be informed before the resource is deleted.
     pub(crate) fn needs_finalizer(&self, topic: &CheckedTopic, observed: &Observed) -> bool {
         matches!(self, Self::Declare(_)) || has_it(topic, observed)
     }
 }
 
-/// What a broker is told, and why.
+/// A declaration to send to a broker, and the reason for it.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Declare {
     pub(crate) declaration: TopicDeclaration,
-    /// What somebody changed by a protocol, where that is why.
+    /// What a protocol client changed, if that is the reason.
     pub(crate) drift: Option<String>,
-    /// A resource that is no more, and in whose name the topic still is.
+    /// The uid of a deleted resource that still owns the topic.
     pub(crate) stale_owner: Option<String>,
     pub(crate) default_mirrors: Option<i32>,
 }
@@ -72,7 +72,8 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
             Err(NotUsable::Going(why)) => return Plan::ClusterGoing(why),
             Err(NotUsable::NotReady(why)) => return Plan::ClusterNotReady(why),
         };
-    // Of two that were made in one second, the one that has the name keeps it. Which that is, only a broker can say.
+    // Of two resources created in the same second, the one that holds the name keeps it. Only a broker knows which that
+    // is.
     if let Some(rival) = observed.rival.as_ref().filter(|_| observed.link.is_some() && !has_it(topic, observed)) {
         return Plan::Conflict(format!(
             "topic {} of cluster {} belongs to Topic {rival}; give this one another name, or delete it",
@@ -93,13 +94,15 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
         }
         Some(view) => {
             let theirs = &view.declaration.owner;
-            // One that awaits its owner, as after a restore, is taken as it is: given up first, it would be a stranger's.
+            // A topic that awaits its owner, for example after a restore, is taken over directly. If released first, it
+            // would count as foreign.
             let stale = !theirs.uid.is_empty() && theirs.uid != topic.uid && !observed.owner_lives;
             let drift = (view.declaration == wanted).then(|| view.drift.clone());
             let stale_owner = stale.then(|| theirs.uid.clone());
             let adopts_less = stale && wanted.adoption == Adoption::Refuse;
             let had = partitions(&view.declaration);
-            // The broker would refuse it only when it is the owner, whose deletion takes the partitions with it.
+            // Refuse here. The broker would refuse only after this resource has become the owner, whose deletion
+            // removes the partitions.
             if adopts_less && partitions(&wanted) < had {
                 return Plan::Incompatible(format!(
                     "topic {} of cluster {} has {had} partitions from an earlier Topic, which cannot be fewer: the messages of \
@@ -116,7 +119,7 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
     }
 }
 
-/// Whether the broker has this very topic.
+/// Whether the broker has the topic with this resource as its owner.
 fn has_it(topic: &CheckedTopic, observed: &Observed) -> bool {
     let view = observed.link.as_ref().and_then(|link| link.view.as_ref());
     view.is_some_and(|view| view.declaration.owner.uid == topic.uid)
@@ -126,7 +129,8 @@ fn partitions(declaration: &TopicDeclaration) -> u32 {
     declaration.log.as_ref().map_or(0, |log| log.partitions.get())
 }
 
-/// What is adopted by one that adopts nothing of others: what the resource before it had. The rest is declared after that.
+/// Returns the first declaration of a resource that refuses adoption: it adopts only what its predecessor had. The rest
+/// is declared afterwards.
 fn inherited(mut wanted: TopicDeclaration, before: &TopicDeclaration) -> TopicDeclaration {
     wanted.queues.retain(|queue| before.queues.iter().any(|had| had.name == queue.name));
     wanted.log.clone_from(&before.log);

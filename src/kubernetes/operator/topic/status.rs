@@ -1,4 +1,4 @@
-//! What a topic is, for people and programs: pure, but for the one write at the end.
+//! Computes the status of a `Topic`. Pure, except for the final write.
 
 use ferrymq_admin_api::{QueueView, TopicView};
 use ferrymq_api::{CheckedTopic, ConditionType, Reason, Topic, TopicQueueStatus, TopicStatus, condition};
@@ -18,7 +18,7 @@ const BINDS_NOTHING: &str = "spec.bindings: they lead only to queues, not to par
 const TOO_OLD: &str = "the brokers do not know the attributes in spec.queues, so the queues serve without them; upgrade the \
     brokers, see UpdateComplete of the MessageQueue";
 
-/// Writes the status where it says something new. Returns whether there is nothing more to do.
+/// Writes the status if it has changed. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &Topic,
     topic: Option<&CheckedTopic>,
@@ -30,7 +30,7 @@ pub(crate) async fn publish(
     let ready = |status: &TopicStatus| {
         status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str()).cloned()
     };
-    // Bindings without a queue are mended by an edit, not by trying again.
+    // Bindings without a queue need an edit; a retry does not help.
     let settled = matches!(plan, Plan::Settled { .. } | Plan::Paused(_))
         && ready(&new).is_some_and(|ready| ready.status == "True" || ready.reason == Reason::Invalid.as_str());
     if old == new {
@@ -42,7 +42,7 @@ pub(crate) async fn publish(
             return Ok(settled);
         }
     } else if context.namespaces.is_known_to_go(resource, &context.client).await {
-        // Its brokers and its cluster may go before it does. It is deleted next, and nothing is waited for then.
+        // The brokers and the cluster may be deleted before the topic. It is deleted next, and that waits for nothing.
         return Ok(true);
     }
     let before = ready(&old).map(|condition| condition.reason);
@@ -64,14 +64,15 @@ pub(crate) async fn publish(
     Ok(settled)
 }
 
-/// Whether a broker was ever seen to have the topic. That stays in the status, also where none answers, or the spec cannot be.
-/// During a pause it may have been another's of that name: a removal takes nothing of that.
+/// Whether a broker was ever seen to have the topic. The status keeps this even if no broker answers or the spec is
+/// invalid. During a pause it may have been another resource's topic with the same name; a removal leaves that
+/// untouched.
 pub(super) fn tells_of_a_topic(resource: &Topic) -> bool {
     let tells = |it: &TopicStatus| it.messages.is_some() || !it.queues.is_empty() || !it.partitions.is_empty();
     resource.status.as_ref().is_some_and(tells)
 }
 
-/// Whether a broker says something of a topic that it did not say before, or its status does not.
+/// Whether a topic needs a reconcile: the broker's view has changed, or its counters differ from the status.
 pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, now: Option<&TopicView>) -> bool {
     let (before, now) = match (before, now) {
         (None, None) => return false,
@@ -89,7 +90,7 @@ pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, n
         || resource.status.as_ref().map(counted) != Some((messages(now), consumers(now)))
 }
 
-/// A queue without a leader is not counted: the broker says 0 of it, whatever it has.
+/// Whether the counters are valid. The broker reports 0 for a queue without a leader, whatever it holds.
 fn is_counted(view: &TopicView) -> bool {
     queues(view).all(|queue| queue.leader.is_some())
 }
@@ -176,11 +177,13 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
         Plan::NotEmpty(why) => stuck(Reason::NotEmpty, why),
         Plan::ClusterGoing(why) => waiting(Reason::ClusterGoing, why),
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
-        // Not stalled: Flux gives up at the first resource that is, and no order is kept among those that are applied together.
+        // Not stalled: Flux gives up at the first stalled resource, and resources that are applied together arrive in
+        // any order.
         Plan::Lacks(why) => waiting(Reason::Progressing, why),
         Plan::BrokersTooOld => waiting(Reason::BrokersTooOld, TOO_OLD),
         Plan::Declare(_) => waiting(Reason::Progressing, "the broker is being told"),
-        // A view is in sync with what the brokers were told last, which may be an earlier spec, or that of another resource.
+        // `in_sync` refers to the brokers' last declaration, which may come from an earlier spec or from another
+        // resource.
         Plan::Paused(Some(view)) if topic.is_some_and(|topic| view.declaration == topic.declaration()) => {
             settled(topic, view, true)
         }
@@ -189,7 +192,7 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
     }
 }
 
-/// A person has to change something.
+/// Returns the conditions for a problem that a person has to fix.
 fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
@@ -200,7 +203,7 @@ fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
     ]
 }
 
-/// It goes on by itself.
+/// Returns the conditions for a wait that ends without intervention.
 fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
@@ -249,7 +252,7 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
         (false, _) => (ConditionType::Ready, Some(false), Reason::Drifted, in_sync.3.clone()),
         (true, true) => (ConditionType::Ready, Some(false), Reason::UnderReplicated, replicated.3.clone()),
     };
-    // Said here, and not by the check of the spec: its exchange and partitions may be in use, and are looked after as ever.
+    // Reported here instead of in spec validation: the exchange and partitions may be in use, and are still reconciled.
     if ready.1 == Some(true) && topic.is_some_and(|topic| topic.queues.is_empty() && !topic.bindings.is_empty()) {
         let mut verdicts = stuck(Reason::Invalid, BINDS_NOTHING);
         verdicts.retain(|verdict| verdict.0 != ConditionType::Replicated);

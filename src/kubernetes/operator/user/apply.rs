@@ -1,4 +1,4 @@
-//! What is done for a user: its Secret, and what the broker is told by its admin API.
+//! Applies changes to a user: writes its Secret, and calls the broker's admin API.
 
 use ferrymq_admin_api::{CallError, Reason as Refusal, UserDeclaration, UserRemoval, UserView};
 use ferrymq_api::{CheckedUser, User, UserDeletionPolicy};
@@ -40,7 +40,7 @@ pub(crate) async fn write_binding(
     Ok(())
 }
 
-/// Carries out what is to be declared; what was decided otherwise stays what it is.
+/// Carries out a `Declare` plan and returns the outcome. Returns any other plan unchanged.
 pub(crate) async fn carry_out(
     resource: &User,
     user: &CheckedUser,
@@ -76,7 +76,8 @@ pub(crate) async fn carry_out(
     }
 }
 
-/// Tells the password of a user whose permissions were refused. That refusal is what the status says, and is tried again.
+/// Updates the password of a user whose permissions were refused. The status still reports that refusal, and the full
+/// declaration is retried.
 async fn tell_password(
     resource: &User,
     user: &CheckedUser,
@@ -96,8 +97,8 @@ async fn tell_password(
     }
 }
 
-/// Declares a user with its restrictions or not at all. An old broker would pass over them, and let the user do more than the
-/// spec allows. It is known by not listing virtual hosts, which came with the same version.
+/// Declares a user with its restrictions or not at all. An old broker would ignore them, and let the user do more than
+/// the spec allows. Such a broker is detected by its lack of the virtual host list, which came in the same version.
 async fn declare_whole(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<(), Plan> {
     let restrictions = &declare.declaration.restrictions;
     if !restrictions.is_empty() {
@@ -114,8 +115,9 @@ async fn declare_whole(user: &CheckedUser, link: &UserLink, declare: &Declare) -
 
 async fn declare_user(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<UserView, CallError> {
     if let Some(stale) = &declare.stale_owner {
-        // Made by a resource that is no more, and not retained. Only its end closes its connections, which would else have the
-        // permissions of this one. Where the declaration fails nobody gets in; where it is this one's by now, nothing is removed.
+        // The user was created by a resource that is gone, and was not retained. Only removal closes its connections,
+        // which would otherwise get this resource's permissions. If the declaration then fails, nobody can log in. If
+        // this resource owns the user by now, nothing is removed.
         link.client.remove_user(&removal(user, stale, true)).await?;
     }
     link.client.declare_user(&declare.declaration).await
@@ -140,8 +142,8 @@ fn owner_that_is_gone(observed: &Observed) -> Option<String> {
 }
 
 async fn remove_user(user: &CheckedUser, observed: &Observed, link: &UserLink, delete: bool) -> Result<(), CallError> {
-    // Where this resource was to take it over and has not, a removal in its name alone would do nothing, and be a success. It is
-    // never given up in the name of another: the password of that one would count for ever.
+    // If this resource has not taken the user over yet, a removal under its own uid would succeed and do nothing. Never
+    // release a user on behalf of another owner: that owner's password would stay valid for ever.
     if delete
         && observed.rival.is_none()
         && let Some(lost) = owner_that_is_gone(observed)
@@ -151,12 +153,12 @@ async fn remove_user(user: &CheckedUser, observed: &Observed, link: &UserLink, d
     link.client.remove_user(&removal(user, &user.uid, delete)).await
 }
 
-/// What is said of a resource that has to stay for now.
+/// Returns the plan that reports a deletion that has to wait.
 pub(crate) fn deletion_waits(why: &str) -> Plan {
     Plan::ClusterNotReady(format!("the deletion waits: {why}"))
 }
 
-/// Does with a user as its deletion policy says. Returns why the resource has to stay for now, or nothing where it may go.
+/// Applies the deletion policy to a user. Returns why the resource must stay for now, or `None` if it may be deleted.
 pub(crate) async fn remove(
     resource: &User,
     user: &CheckedUser,
@@ -164,7 +166,7 @@ pub(crate) async fn remove(
     context: &Context,
 ) -> Option<Plan> {
     let delete = user.deletion_policy == UserDeletionPolicy::Delete;
-    // One that stays as well: as long as it is in the name of a resource that is gone, it is taken for one that was to go.
+    // Wait for a retained user too: while a deleted resource still owns it, it counts as an orphan to be removed.
     let waits = |why: &str| Some(deletion_waits(why));
     match observed.cluster.parting(&user.cluster) {
         _ if observed.namespace_going => return None,
@@ -183,8 +185,8 @@ pub(crate) async fn remove(
     None
 }
 
-/// The reason and the note of the event for a resource that goes. A removal of what is not its own does nothing, and is answered as
-/// any other: only what was seen before tells them apart.
+/// Returns the reason and note of the event for a deleted resource. Removing a user that the resource does not own does
+/// nothing but still succeeds, so only the state observed beforehand tells the cases apart.
 fn farewell(user: &CheckedUser, observed: &Observed, delete: bool) -> (&'static str, String) {
     let (name, cluster) = (&user.name, &user.cluster);
     let not_owned =

@@ -11,7 +11,8 @@ use crate::{
     names,
 };
 
-/// The Secret of a user of this password. `authorities` is whom its clients are to trust, as PEM.
+/// Builds the client Secret of `user` with `password`. `authorities` holds the CA certificates that clients should
+/// trust, as PEM.
 pub(crate) fn secret(user: &CheckedUser, cluster: &Cluster, password: &str, authorities: Option<&str>) -> Secret {
     // A client that uses several virtual hosts names the others itself.
     let virtual_host = user.permissions.first().map_or("/", |permission| permission.virtual_host.as_str());

@@ -20,44 +20,45 @@ use crate::{
     user::{holders::wants, links::UserLink},
 };
 
-/// The most bytes of a password.
+/// The maximum length of a password in bytes.
 const MOST_BYTES: usize = 255;
 
-/// What there is of a user, and around it.
+/// The observed state of a user and its surroundings.
 #[derive(Default)]
 pub(crate) struct Observed {
     /// Its cluster.
     pub(crate) cluster: ClusterState,
-    /// Its cluster as it was checked, where it is there and can be, with the listeners that clients are led to.
+    /// The validated cluster, if it exists and is valid, with the listeners that are advertised to clients.
     pub(crate) checked: Option<Cluster>,
-    /// The whole namespace goes.
+    /// The whole namespace is being deleted.
     pub(crate) namespace_going: bool,
-    /// A user of the same name in the same cluster that goes before this one.
+    /// A user with the same name in the same cluster that takes precedence over this one.
     pub(crate) rival: Option<String>,
-    /// The uids of all users that there are for this cluster, or may be.
+    /// The uids of all users that belong, or may belong, to this cluster.
     pub(crate) living: Vec<String>,
-    /// Its password; none where one is to be made, and a sentence where the spec's is not there.
+    /// The password. `None` if one must be generated; an error message if the one that the spec names is missing.
     pub(crate) password: Option<Result<Password, String>>,
     /// The Secret for its clients, or another object of that name.
     pub(crate) binding: Option<Secret>,
-    /// Whom clients are to trust where the cluster listens with TLS, as PEM: what its own Secret for clients says.
+    /// The CA certificates for clients as PEM, if the cluster listens with TLS. Taken from the cluster's own client
+    /// Secret.
     pub(crate) authorities: Option<String>,
     /// A broker that answers.
     pub(crate) link: Option<UserLink>,
-    /// Why none does.
+    /// Why no broker answers.
     pub(crate) silence: String,
     /// The user as the broker has it.
     pub(crate) view: Option<UserView>,
 }
 
-/// A password, and which state of its Secret it is from.
+/// A password, and the version of the Secret that it came from.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Password {
     pub(crate) text: String,
     pub(crate) version: String,
 }
 
-/// The user as the API server has it now, not as the watch had it a moment ago.
+/// Reads the user from the API server, because the watch may be stale.
 pub(crate) async fn current(resource: &User, context: &Context) -> Result<Option<User>, ReconcileError> {
     let name = resource.name_any();
     Api::<User>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default())
@@ -80,7 +81,7 @@ pub(crate) async fn read(user: &CheckedUser, context: &Context) -> Result<Observ
     Ok(observed)
 }
 
-/// Adds the Secret for the user's clients, and its password.
+/// Reads the user's client Secret and password into `observed`.
 pub(crate) async fn read_password(
     user: &CheckedUser,
     context: &Context,
@@ -97,7 +98,7 @@ pub(crate) async fn read_password(
     Ok(())
 }
 
-/// What has to be known before a user goes.
+/// Reads what the deletion of a user depends on.
 pub(crate) async fn for_removal(user: &CheckedUser, context: &Context) -> Result<Observed, ReconcileError> {
     if cluster_state::is_namespace_going(&user.namespace, context).await? {
         return Ok(Observed { namespace_going: true, ..Observed::default() });
@@ -106,7 +107,7 @@ pub(crate) async fn for_removal(user: &CheckedUser, context: &Context) -> Result
     within(cluster, resource.as_deref(), user, context).await
 }
 
-/// The other users, and what the broker has, where this is the cluster.
+/// Observes the other users and the broker's view, given the state of the cluster.
 async fn within(
     cluster: ClusterState,
     resource: Option<&MessageQueue>,
@@ -122,7 +123,8 @@ async fn within(
     Ok(observed)
 }
 
-/// Whom the cluster's own Secret for clients says to trust. While that is gone, or says nothing of TLS, it is who it was so far.
+/// Returns the CA certificates from the cluster's own client Secret. While that is missing or has no TLS entries,
+/// returns those that the user's Secret already has.
 async fn authorities(
     user: &CheckedUser,
     observed: &Observed,
@@ -150,20 +152,20 @@ async fn secret(namespace: &str, name: &str, context: &Context) -> Result<Option
         .map_err(|source| ReconcileError::Read { what: format!("Secret {name}"), source })
 }
 
-/// The password that was made, where it was.
+/// Returns the generated password, if there is one.
 pub(super) fn made_password(binding: &Secret) -> Option<Password> {
     let text = text(binding, "password").ok()?;
     Some(Password { text, version: version(binding) })
 }
 
-/// Which state of which Secret this is.
+/// Identifies a Secret's state by its uid and resource version.
 pub(super) fn version(secret: &Secret) -> String {
     format!("{}/{}", secret.uid().unwrap_or_default(), secret.resource_version().unwrap_or_default())
 }
 
-/// The password that the spec names, or what is wrong with it. Who makes a `User` may not be one who may read Secrets: only
-/// those are taken that whoever makes Secrets has marked, what is in them is never repeated, and one that is not marked is as
-/// good as none.
+/// Returns the password that the spec names, or what is wrong with it. The author of a `User` may lack the right to
+/// read Secrets. So only Secrets labelled for this use are accepted, messages never quote their content, and an
+/// unlabelled Secret is treated as missing.
 fn password(user: &CheckedUser, source: &PasswordSecret, secret: Option<&Secret>) -> Result<Password, String> {
     let is_marked = |secret: &&Secret| secret.labels().get(USER_PASSWORD_LABEL).is_some_and(|value| value == "true");
     let (name, namespace) = (&source.name, &user.namespace);
@@ -191,7 +193,7 @@ fn text(secret: &Secret, key: &str) -> Result<String, String> {
         .ok_or_else(|| format!("what Secret {name} has under the key {key} must be UTF-8, of 1 to {MOST_BYTES} bytes"))
 }
 
-/// Another user of the same name in the same cluster, where it goes first.
+/// Returns another user with the same name in the same cluster, if it takes precedence.
 fn rival(user: &CheckedUser, view: Option<&UserView>, context: &Context) -> Option<String> {
     let wanting = context.users.select(|other| is_neighbour(other, user) && wants(other, &user.name));
     let told = view.and_then(|view| view.declared.as_ref()?.owner.as_ref());
@@ -205,7 +207,7 @@ fn rival(user: &CheckedUser, view: Option<&UserView>, context: &Context) -> Opti
 /// The uids of all users of the cluster.
 fn living(user: &CheckedUser, context: &Context) -> Vec<String> {
     let all = context.users.select(|other| is_neighbour(other, user));
-    // One that cannot be read may be of this cluster, and is not taken for gone.
+    // An unreadable user may belong to this cluster, so it does not count as deleted.
     let unreadable = context.users.unreadable(&user.namespace);
     all.iter().filter_map(|other| other.uid()).chain(unreadable).collect()
 }

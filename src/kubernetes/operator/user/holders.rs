@@ -1,5 +1,6 @@
-//! Which of the `User`s that want one name had it last. The brokers forget that with the user, which is removed before a `User`
-//! with a new uid takes it over: by age alone the one that waited could get it, and shut out the clients of the other.
+//! Remembers which of the `User`s that want the same name held it last. The brokers forget this when the user is
+//! removed, which happens before a `User` with a new uid takes over. By age alone, a waiting rival could then win the
+//! name and lock out the holder's clients.
 
 use std::{
     collections::HashSet,
@@ -12,12 +13,12 @@ use kube::ResourceExt;
 
 use crate::{siblings, watched::Resources};
 
-/// The uids of those that had a name while another one wanted it. Neither the cluster nor the name of a `User` can be changed.
+/// The uids of the `User`s that held a name while another wanted it. The cluster and name of a `User` are immutable.
 #[derive(Default)]
 pub(crate) struct Holders(Mutex<HashSet<String>>);
 
 impl Holders {
-    /// Keeps in mind which of those that want a name is called as the owner that the brokers have.
+    /// Records which resource in `wanting` has the same name as `owner`, the owner known to the brokers.
     pub(super) fn note(&self, wanting: &[Arc<User>], owner: &Owner, users: &Resources<User>) {
         if wanting.len() < 2 {
             return;
@@ -34,7 +35,7 @@ impl Holders {
         }
     }
 
-    /// The one of those that want a name that had it last, where that is known.
+    /// Returns the resource in `wanting` that held the name last, if known.
     pub(super) fn last(&self, wanting: &[Arc<User>]) -> Option<Owner> {
         let all = self.all();
         wanting.iter().find_map(|user| {

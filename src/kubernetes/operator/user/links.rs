@@ -1,6 +1,6 @@
-//! Which broker of a cluster is asked of users, and what it said a moment ago: users share one answer, or that there is none,
-//! so that a thousand of them cost a broker one list and not a thousand. A list can take 32 MiB: one is read at a time for a
-//! cluster, and a reconcile keeps only its own user.
+//! Picks the broker to ask about a cluster's users, and briefly caches its answer or failure, so that a thousand users
+//! cost it one list. A list can take 32 MiB, so only one per cluster is read at a time, and a reconcile keeps only its
+//! own user.
 
 use std::{
     collections::HashMap,
@@ -23,36 +23,36 @@ use crate::{
 /// How long an answer is shared.
 const FRESH: Duration = Duration::from_millis(1_500);
 
-/// The clusters' brokers, as users ask them.
+/// The broker client and cached user list of each cluster.
 pub(crate) struct UserLinks {
     client: Client,
     clusters: Mutex<HashMap<ClusterKey, Arc<Place>>>,
 }
 
-/// What is known of a cluster.
+/// The cache entry of one cluster.
 #[derive(Default)]
 struct Place {
-    /// Held by whoever asks, so that all wait for the one list.
+    /// Held while the list is fetched, so that all callers wait for the same list.
     asking: tokio::sync::Mutex<()>,
-    /// How often its users were said to have changed.
+    /// How often the cached list was invalidated.
     changes: AtomicU64,
-    /// When it came, and after how many changes it was asked for.
+    /// The last answer, with its arrival time and the value of `changes` when it was requested.
     heard: Mutex<Option<(Instant, u64, Heard)>>,
 }
 
-/// A broker that answered, and its users; none where they are more than is read.
+/// A broker that answered, and its users. The list is `None` if it is too large to read.
 type Heard = Result<(AdminClient, Option<Arc<Vec<UserView>>>), Silence>;
 
 /// A broker that answered.
 #[derive(Clone)]
 pub(crate) struct UserLink {
     pub(crate) client: AdminClient,
-    /// Its users are more than is read. One can be removed all the same: else they would never be fewer.
+    /// The user list is too large to read. Users can still be removed, or it could never shrink.
     pub(crate) has_too_many: bool,
 }
 
 impl UserLink {
-    /// A link for tests of what is decided, not of what is called.
+    /// Returns a link for tests that check decisions and make no calls.
     #[cfg(test)]
     pub(crate) fn to_nobody() -> Self {
         Self { client: AdminClient::new("http://127.0.0.1:9", "token").unwrap(), has_too_many: false }
@@ -86,7 +86,7 @@ impl UserLinks {
         Self { client, clusters: Mutex::default() }
     }
 
-    /// A broker of the cluster with this id that answers, and what it had of this user a moment ago at most.
+    /// Returns a responsive broker of cluster `id`, and its recent view of `user`.
     pub(crate) async fn to(
         &self,
         namespace: &str,
@@ -107,16 +107,17 @@ impl UserLinks {
         }
         let _asking = match (place.asking.try_lock(), place.silence(changes)) {
             (Ok(asking), _) => asking,
-            // One finds out whether that is over. The others would only keep users of other clusters waiting.
+            // One caller checks whether the cluster has recovered. If the others waited, they would only delay the
+            // users of other clusters.
             (Err(_), Some(silence)) => return Ok(Err(silence)),
             (Err(_), None) => place.asking.lock().await,
         };
         if let Some(heard) = place.fresh(changes) {
             return Ok(heard);
         }
-        // The last list makes room for the next.
+        // Free the old list before reading the next.
         place.heard().take_if(|(_, _, heard)| heard.is_ok());
-        // It serves all who have come by now.
+        // Reread the counter, so that this list serves all callers that have arrived by now.
         let changes = place.changes();
         let users = |client: AdminClient| async move {
             match client.users().await {
@@ -133,13 +134,14 @@ impl UserLinks {
         Ok(heard)
     }
 
-    /// Forgets what a cluster's users were, after one was changed, or the cluster was.
+    /// Invalidates a cluster's cached users, after a user or the cluster has changed.
     pub(crate) fn forget(&self, namespace: &str, cluster: &str) {
         let mut clusters = self.clusters();
         if let Some(place) = clusters.get(&(namespace.to_owned(), cluster.to_owned())) {
             place.changes.fetch_add(1, Ordering::SeqCst);
         }
-        // Where somebody asks just now it goes with a later change: else the next one would read a list at the same time.
+        // An entry that is in use is dropped by a later change. Otherwise the next caller would read a second list
+        // concurrently.
         clusters.retain(|_, place| place.changes() == 0 || Arc::strong_count(place) > 1);
     }
 

@@ -31,13 +31,14 @@ use crate::{
     user::{dereference::Observed, plan::Plan},
 };
 
-/// How often a user is looked at whose broker has what it asks for: watches tell of what it depends on.
+/// The requeue delay for a user that is in sync. It can be long, because watches report changes to its dependencies.
 const SLOW: Duration = Duration::from_secs(300);
 
-/// How soon one is looked at of which something was just written.
+/// The requeue delay right after a write.
 const AT_ONCE: Duration = Duration::from_millis(20);
 
-/// Brings one `User` a step closer to its spec, or lets it go. Idempotent: may be stopped at any line and run again.
+/// Brings one `User` a step closer to its spec, or handles its deletion. Idempotent: may be stopped at any line and run
+/// again.
 pub(crate) async fn reconcile(resource: Arc<User>, context: Arc<Context>) -> Result<Action, ReconcileError> {
     let step = step(&resource, &context).await?;
     Ok(context.after_step(&*resource, step))
@@ -77,15 +78,15 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })
 }
 
-/// Adds the finalizer: before anything is made in the broker, and again after `kubectl replace`, whatever else is in the way. Else
-/// a resource could go and leave its user behind.
+/// Adds the finalizer. This happens before anything is created in the broker, and again after `kubectl replace`
+/// regardless of other problems. Otherwise deleting the resource could leave its user behind.
 async fn hold(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
     finalizers::add(resource, USER_FINALIZER, context).await?;
     Ok(Step::Done(Action::requeue(AT_ONCE)))
 }
 
-/// Writes the Secret for clients where that is due, and gives nothing then. Else gives what is to be done, and why that Secret
-/// was not written.
+/// Writes the client Secret if needed, and then returns `None`. Otherwise returns the plan, along with the error if the
+/// write failed.
 async fn bind(
     resource: &User,
     user: &CheckedUser,
@@ -97,7 +98,7 @@ async fn bind(
             let Err(error) = apply::write_binding(resource, user, &secret, observed, context).await else {
                 return Ok(None);
             };
-            // Somebody wrote it a moment ago, perhaps with another password: it is read again first.
+            // Somebody just wrote the Secret, perhaps with another password, so reread it first.
             let is_overtaken = error.is_conflict() && context.backoff.failures(&user.uid).is_none();
             let Some(trouble) = setback::of(&error).filter(|_| !is_overtaken) else { return Err(error) };
             Ok(Some((plan::despite(user, observed, Plan::BindingRefused(trouble)), Some(error))))
@@ -106,8 +107,8 @@ async fn bind(
     }
 }
 
-/// The spec cannot be. Where that is for its permissions alone, a user that the broker has keeps those of before, and gets its new
-/// password: one that has leaked cannot wait.
+/// Handles an invalid spec. If only the permissions are invalid, an existing user keeps its old permissions but gets
+/// its new password: replacing a leaked password cannot wait.
 async fn follow_password(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
     let rest = Step::Done(Action::requeue(SLOW));
     let Some(user) = without_permissions(resource) else { return Ok(rest) };
@@ -129,7 +130,7 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     Ok(if outcome.is_settled() { rest } else { Step::Waits })
 }
 
-/// The user, where all but its permissions and limits can be.
+/// Returns the user without its permissions and limits, if the rest is valid.
 fn without_permissions(resource: &User) -> Option<CheckedUser> {
     let mut named = resource.clone();
     named.spec.permissions.clear();
@@ -137,14 +138,14 @@ fn without_permissions(resource: &User) -> Option<CheckedUser> {
     CheckedUser::check(&named).ok()
 }
 
-/// The resource is being deleted: does with the user as its policy says, and drops the finalizer. Where the cluster is gone
-/// or going, or the whole namespace is, there is nothing left to do, and nothing is waited for.
+/// Handles deletion: applies the deletion policy to the user and removes the finalizer. If the cluster or the whole
+/// namespace is gone or being deleted, there is nothing to do or wait for.
 async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
     if !finalizers::has(resource, USER_FINALIZER) {
         return Ok(Step::Done(Action::await_change()));
     }
-    // Whoever has its password gets in until the brokers are told, whatever became of the spec since they were told of the user.
-    // Its cluster and its name are what they were.
+    // The password works until the brokers are informed, even if the spec has become invalid since the user was
+    // declared. Its cluster and name are unchanged.
     let mut named = resource.clone();
     (named.spec.permissions, named.spec.password_secret) = (Vec::new(), None);
     (named.spec.topic_permissions, named.spec.limits) = (Vec::new(), None);
@@ -166,8 +167,9 @@ async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileErr
     Ok(Step::Done(Action::await_change()))
 }
 
-/// Tells the brokers the password and the permissions of a user that is to be given up: nobody would later. Returns why the resource
-/// has to stay for now, which is only for brokers that do not take it now, and for nothing that a person would have to mend.
+/// Declares the password and permissions of a user that is about to be released, since nothing would do so later.
+/// Returns why the resource must stay for now. It waits only for brokers that cannot accept the change now, never for
+/// something that a person would have to fix.
 async fn declare_last_edit(
     resource: &User,
     observed: &mut Observed,
@@ -178,7 +180,8 @@ async fn declare_last_edit(
         return Ok(None);
     };
     dereference::read_password(&user, context, observed).await?;
-    // As where the Secret for clients cannot be written: that goes with the resource, and so would a password that is made now.
+    // Plan as if the client Secret could not be written: it is deleted with the resource, so a password generated now
+    // would be lost.
     let plan = plan::despite(&user, observed, Plan::Settled);
     Ok(match apply::carry_out(resource, &user, observed, plan, context).await {
         Plan::ClusterNotReady(why) => Some(apply::deletion_waits(&why)),

@@ -1,6 +1,6 @@
-//! Users that a cluster knows still and whose resource is gone: it was deleted while the cluster was away, and its volumes were
-//! retained; or somebody took its finalizer off by hand; or the volumes were brought back as they were before. The brokers know
-//! nothing of its end, and whoever has such a user's password would get in for ever.
+//! Removes orphans: users that a cluster still has although their resource is gone. The resource was deleted while the
+//! cluster was away with its volumes retained, or its finalizer was removed by hand, or the volumes were restored to an
+//! earlier state. The brokers do not know of the deletion, so the password would work for ever.
 
 use std::{
     collections::HashMap,
@@ -15,30 +15,30 @@ use tokio::time::{Instant, timeout};
 
 use crate::{context::Context, error::chain, user::holders::wants};
 
-/// How long the watch may take to tell of all users.
+/// How long to wait for the watch to list all users.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How often they are looked for: there are none as a rule, and each look costs a broker the list of its users.
+/// The interval between checks for orphans. There are usually none, and each check makes a broker list its users.
 const EVERY: Duration = Duration::from_secs(1_800);
 
-/// How soon that is tried again which did not go on.
+/// The retry delay after a failed check.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// What the version of a user's password begins with where an earlier operator broke off taking it over: it is nobody's, and was
-/// not retained.
+/// The prefix of a user's password version if an earlier operator was interrupted while taking the user over. Such a
+/// user has no owner, but was not retained.
 const BETWEEN_OWNERS: &str = "between-owners/";
 
-/// When they are looked for next, and the process of the broker that was asked last, by the uid of their cluster: an operator
-/// that was just started looks at once.
+/// The time of the next check and the broker process that was asked last, by cluster uid. A freshly started operator
+/// checks at once.
 #[derive(Default)]
 pub(crate) struct NextLooks(Mutex<HashMap<String, (Instant, String)>>);
 
 impl NextLooks {
-    /// Whether it is time, or this is another process than the one that was asked last: all volumes may have been brought back
-    /// in between. Whoever is told so is to look now.
+    /// Whether a check is due by time, or because `process` is not the one asked last: all volumes may have been
+    /// restored in between. On `true`, the caller must check now.
     pub(crate) fn is_due(&self, cluster: &str, process: &str) -> bool {
         let (now, mut all) = (Instant::now(), self.all());
-        // Nobody asks for a cluster that is gone.
+        // Expire the entries of deleted clusters, which nothing asks about any more.
         all.retain(|_, (next, _)| now < *next + EVERY);
         let is_due = all.get(cluster).is_none_or(|(next, asked)| now >= *next || asked != process);
         if is_due {
@@ -56,8 +56,8 @@ impl NextLooks {
     }
 }
 
-/// Removes them from the brokers, by the one that runs as this process; or gives why not. All other users of the
-/// cluster are looked at then: where volumes were brought back, they have their passwords and permissions of before.
+/// Removes the orphans through the broker that runs as `process`, or returns why it could not. Then wakes all other
+/// users of the cluster: if volumes were restored, they have their old passwords and permissions.
 pub(crate) async fn remove_orphans(
     resource: &MessageQueue,
     client: &AdminClient,
@@ -66,7 +66,7 @@ pub(crate) async fn remove_orphans(
 ) -> Result<(), String> {
     let (cluster, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let known = client.users().await.map_err(|error| chain(&error))?;
-    // Nobody can be said to be gone before.
+    // No user can count as deleted until the watch has listed them all.
     let whole = timeout(PATIENCE, context.users.whole()).await;
     whole.map_err(|_| "the API server has yet to say which Users there are".to_owned())?;
     let mut living = context.users.state();
@@ -87,8 +87,8 @@ pub(crate) async fn remove_orphans(
     Ok(())
 }
 
-/// The uid by which a user is removed whose owner is gone; empty where it is between two owners. None of one that has its owner,
-/// was retained, or is the cluster's.
+/// Returns the owner uid under which to remove an orphan, which is empty if the user is between two owners. Returns
+/// `None` if the user has a living owner, was retained, or belongs to the cluster.
 pub(super) fn lost_owner(view: &UserView, is_there: impl Fn(&str) -> bool) -> Option<String> {
     let declared = view.declared.as_ref()?;
     let owner_uid = declared.owner.as_ref().map(|owner| owner.uid.clone()).unwrap_or_default();
@@ -100,8 +100,9 @@ fn is_there(uid: &str, living: &[Arc<User>], unreadable: &[String]) -> bool {
     unreadable.iter().any(|it| it == uid) || living.iter().any(|user| user.metadata.uid.as_deref() == Some(uid))
 }
 
-/// Those whose owner is gone, also where another resource wants the name: that one may wait for long, and would remove the user
-/// too before it declares it. A removal is in the name of the owner of before, and does nothing to what was declared since.
+/// Returns removals for the users whose owner is gone, even if another resource wants the name: that one may wait for
+/// long, and would remove the user before declaring it anyway. A removal names the old owner, so it does not affect a
+/// user declared since.
 fn orphans(known: &[UserView], living: &[Arc<User>], unreadable: &[String]) -> Vec<UserRemoval> {
     let orphan = |view: &UserView| {
         let owner_uid = lost_owner(view, |uid| is_there(uid, living, unreadable))?;

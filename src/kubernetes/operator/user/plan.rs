@@ -1,4 +1,4 @@
-//! What may happen to a user now. Pure.
+//! Decides the next action for a user. Pure.
 
 use ferrymq_admin_api::{Permission, UserDeclaration, UserDeclared};
 use ferrymq_api::CheckedUser;
@@ -18,17 +18,17 @@ use crate::{
     },
 };
 
-/// Characters of a password that is made.
+/// The length of a generated password.
 const MADE: usize = 32;
 
-/// What the version of a password begins with that the brokers were told while the Secret for clients did not have it. They
-/// keep that in mind because the Secret cannot: it was not to be written.
+/// The version prefix of a password that was sent to the brokers while the client Secret did not have it. The brokers
+/// record this fact because the Secret could not be written.
 const AHEAD: &str = "ahead-of/";
 
-/// What may happen to a user now; and, once it was tried, what became of it.
+/// The next action for a user or, once that was attempted, its outcome.
 #[derive(Clone, PartialEq)]
 pub(crate) enum Plan {
-    /// The spec cannot be.
+    /// The spec is invalid.
     Invalid(String),
     /// The cluster is not there.
     ClusterNotFound(String),
@@ -38,51 +38,51 @@ pub(crate) enum Plan {
     ClusterNotReady(String),
     /// Another resource, or the cluster itself, has the name.
     Conflict(String),
-    /// The Secret for its clients would have the name of another.
+    /// Another Secret already has the name of its client Secret.
     NameTaken(String),
-    /// There is no password where the spec says that there is one.
+    /// The password that the spec refers to is missing.
     PasswordMissing(String),
     /// A virtual host is not there.
     VirtualHostNotFound(String),
     /// The brokers do not know topic permissions and limits.
     BrokersTooOld,
-    /// Nothing is changed while the cluster is paused; the broker has what is asked for, or not.
+    /// Nothing is changed while the cluster is paused. The flag says whether the broker already matches the spec.
     Paused(bool),
     /// The Secret for its clients is to be written.
     WriteBinding(Box<Secret>),
-    /// The Secret for its clients was not taken, or does not stay as it is written.
+    /// The client Secret was refused, or keeps being overwritten.
     BindingRefused(Trouble),
-    /// The broker is to be told.
+    /// The user must be declared to the broker.
     Declare(Box<Declare>),
     /// The broker has what is asked for.
     Settled,
 }
 
 impl Plan {
-    /// Whether the resource must not go without the brokers being told.
+    /// Whether the brokers must be informed before the resource is deleted.
     pub(crate) fn needs_finalizer(&self, user: &CheckedUser, observed: &Observed) -> bool {
         matches!(self, Self::Declare(_)) || has_it(user, observed)
     }
 
-    /// Whether there is nothing more to do. What a pause holds back is looked at again soon: the watch that tells of its end may
-    /// be ahead of the one by which the cluster is read.
+    /// Whether there is nothing more to do. A change held back by a pause is retried soon: the watch that reports the
+    /// end of the pause may be ahead of the one that the cluster is read from.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self, Self::Settled | Self::Paused(true))
     }
 }
 
-/// What a broker is told, and why.
+/// A declaration to send to a broker, and the reason for it.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Declare {
     pub(crate) declaration: UserDeclaration,
     pub(crate) why: Why,
-    /// A resource that is no more, and in whose name the user still is; empty where it was left between two owners.
+    /// The uid of a deleted resource that still owns the user. Empty if the user was left between two owners.
     pub(crate) stale_owner: Option<String>,
-    /// What there is to say of the user once the broker is told.
+    /// The outcome to report once the declaration has succeeded.
     pub(crate) then: Plan,
 }
 
-/// Why a broker is told.
+/// The reason for a declaration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
     New,
@@ -94,11 +94,11 @@ pub(crate) fn next(user: &CheckedUser, observed: &Observed) -> Plan {
     let formed = match observed.cluster.usable("User", &user.cluster, &user.namespace) {
         Err(NotUsable::NotFound(why)) => return Plan::ClusterNotFound(why),
         Err(NotUsable::Going(why)) => return Plan::ClusterGoing(why),
-        // The Secret can be there before the brokers are: pods that need it may start.
+        // The Secret can be written before the brokers are up, so that pods that need it can start.
         Err(NotUsable::NotReady(why)) => Err(why),
         Ok(formed) => Ok(formed),
     };
-    // Of two that were made in one second, the one that has the name keeps it.
+    // Of two resources created in the same second, the one that holds the name keeps it.
     if let Some(rival) = observed.rival.as_ref().filter(|_| !has_it(user, observed)) {
         return Plan::Conflict(format!(
             "user {} of cluster {} belongs to User {rival}; give this one another name, or delete one of them",
@@ -125,14 +125,14 @@ pub(crate) fn next(user: &CheckedUser, observed: &Observed) -> Plan {
     if is_paused { Plan::Paused(plan == Plan::Settled) } else { plan }
 }
 
-/// What the broker is told although something is wrong with a Secret, or that obstacle where there is nothing to tell: an old
-/// password, and what is taken away, must not count until somebody has helped.
+/// Returns what to declare despite a problem with a Secret, or `obstacle` if there is nothing to declare. An old
+/// password and revoked permissions must not stay valid while the problem waits for a person.
 pub(crate) fn despite(user: &CheckedUser, observed: &Observed, mut obstacle: Plan) -> Plan {
     let may_change = matches!(observed.cluster, ClusterState::Formed(formed) if !formed.paused);
     if !may_change || observed.link.is_none() {
         return obstacle;
     }
-    // A password that was made is read from the Secret for clients, and what has that name may be somebody else's.
+    // A generated password is read from the client Secret, but the Secret with that name may belong to somebody else.
     let owner = observed.binding.as_ref().and_then(controller);
     let own = observed.binding.as_ref().filter(|_| owner.is_some_and(|owner| owner.uid == user.uid));
     let told = match password_that_counts(user, observed) {
@@ -153,7 +153,7 @@ pub(crate) fn despite(user: &CheckedUser, observed: &Observed, mut obstacle: Pla
     }
 }
 
-/// The password that was read; but none where it is from a Secret for clients that the brokers have left behind: what that holds
+/// Returns the password that was read, unless it comes from a client Secret that is behind the brokers. That password
 /// was replaced, and must not come back.
 fn password_that_counts<'a>(user: &CheckedUser, observed: &'a Observed) -> Option<&'a Result<Password, String>> {
     let is_replaced =
@@ -161,36 +161,37 @@ fn password_that_counts<'a>(user: &CheckedUser, observed: &'a Observed) -> Optio
     observed.password.as_ref().filter(|_| !is_replaced)
 }
 
-/// A password that the Secret for clients does not have, under a version that says so.
+/// Returns `password` with a version that marks it as ahead of the client Secret.
 fn ahead(user: &CheckedUser, observed: &Observed, password: &Password) -> Password {
-    // With the state of that Secret in it, no mark that the Secret has from an earlier time is of this version.
+    // Include the Secret's own version, so that no earlier annotation on the Secret can match.
     let anew = || format!("{AHEAD}{}/{}", observed.binding.as_ref().map(version).unwrap_or_default(), password.version);
     let told = told_ahead(user, observed).filter(|told| told.ends_with(&format!("/{}", password.version)));
     Password { text: password.text.clone(), version: told.map_or_else(anew, str::to_owned) }
 }
 
-/// The version of the password that the broker has of this user, where it was told ahead of the Secret for clients.
+/// Returns the broker's password version for `user`, if that password is ahead of the client Secret.
 fn told_ahead<'a>(user: &CheckedUser, observed: &'a Observed) -> Option<&'a str> {
     let told = observed.view.as_ref()?.declared.as_ref()?.password_version.as_str();
     (has_it(user, observed) && told.starts_with(AHEAD)).then_some(told)
 }
 
-/// The version after which the password in the Secret for clients was made, where it says so.
+/// Returns the version after which the client Secret's password was generated, if it is annotated with one.
 fn made_after(observed: &Observed) -> Option<&str> {
     observed.binding.as_ref()?.annotations().get(MADE_AFTER_ANNOTATION).map(String::as_str)
 }
 
-/// Whether the broker has this very user.
+/// Whether the broker has the user with this resource as its owner.
 pub(crate) fn has_it(user: &CheckedUser, observed: &Observed) -> bool {
     let declared = observed.view.as_ref().and_then(|view| view.declared.as_ref());
     declared.and_then(|declared| declared.owner.as_ref()).is_some_and(|owner| owner.uid == user.uid)
 }
 
-/// Other permissions for a user that the broker has, with the password that it has: what is taken away must not wait for a Secret.
-/// What is only added does wait, as that password may be one that has leaked; the obstacle says so then.
+/// Plans new permissions for an existing user and keeps its password: a revocation must not wait for a Secret. Pure
+/// additions do wait, because the password may have leaked; a note on that is appended to `obstacle`.
 fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan) -> Option<Plan> {
     let declared = in_force(user, observed)?;
-    // Of the version that it keeps a broker does not look at the text. Should it keep another by now, nobody knows this one.
+    // A broker ignores the text if it already has this version. If it has another version by now, it gets a password
+    // that nobody knows.
     let kept = Password { text: random(MADE), version: declared.password_version.clone() };
     let mut declaration = declaration(user, &kept);
     let permitted = withheld::without_additions(&declaration.permissions, &declared.permissions);
@@ -210,14 +211,14 @@ fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan
     })
 }
 
-/// What the broker has of this very user, where a password of it counts.
+/// Returns the broker's declaration of the user, if this resource owns it and it has a valid password.
 fn in_force<'a>(user: &CheckedUser, observed: &'a Observed) -> Option<&'a UserDeclared> {
     let declared = observed.view.as_ref()?.declared.as_ref()?;
     (has_it(user, observed) && !declared.password_version.is_empty()).then_some(declared)
 }
 
-/// The new password of a declaration that was refused, with the permissions that the broker has: an old password must not count
-/// until the spec is mended.
+/// Combines the new password of a refused declaration with the broker's current permissions. An old password must not
+/// stay valid while the spec waits to be fixed.
 pub(crate) fn only_password(
     user: &CheckedUser,
     observed: &Observed,
@@ -236,8 +237,8 @@ fn changes_rights(declaration: &UserDeclaration, declared: &UserDeclared) -> boo
     declaration.permissions != declared.permissions || declaration.restrictions != declared.restrictions
 }
 
-/// Turns a missing virtual host into a wait where the cluster's spec names it: resources that are applied together come in any
-/// order, and Flux gives up at the first one that is stalled.
+/// Turns a missing virtual host into a wait if the cluster's spec names it: resources that are applied together arrive
+/// in any order, and Flux gives up at the first one that is stalled.
 pub(crate) fn awaiting_hosts(outcome: Plan, user: &CheckedUser, observed: &Observed) -> Plan {
     let set = observed.checked.as_ref().and_then(|cluster| cluster.virtual_hosts.as_ref().ok());
     let comes = |name: &String| name == "/" || set.is_some_and(|set| set.hosts.iter().any(|it| it.host.name == *name));
@@ -251,7 +252,7 @@ pub(crate) fn awaiting_hosts(outcome: Plan, user: &CheckedUser, observed: &Obser
     }
 }
 
-/// A user with the permissions that the broker has of it; none where no password of it counts there.
+/// Returns `user` with the permissions that the broker has for it, or `None` if it has no valid password there.
 pub(crate) fn as_permitted(user: &CheckedUser, observed: &Observed) -> Option<CheckedUser> {
     let permission = |permission: &Permission| ferrymq_api::PermissionSpec {
         virtual_host: permission.virtual_host.clone(),
@@ -266,7 +267,7 @@ pub(crate) fn as_permitted(user: &CheckedUser, observed: &Observed) -> Option<Ch
     Some(permitted)
 }
 
-/// What is to be done first about the Secret for the user's clients.
+/// Returns the plan for the user's client Secret, if that needs attention first.
 fn bind(user: &CheckedUser, observed: &Observed, password: Option<&Password>) -> Option<Plan> {
     let Some(cluster) = &observed.checked else {
         return Some(Plan::ClusterNotReady(format!(
@@ -290,7 +291,7 @@ fn bind(user: &CheckedUser, observed: &Observed, password: Option<&Password>) ->
             }
         }
     }
-    // Without this mark another password would be made at each look, and the broker never be told.
+    // Without this annotation, each reconcile would generate another password and never send one to the broker.
     let mark = if password.is_none() { told_ahead(user, observed) } else { made_after(observed) };
     let password = password.map_or_else(|| random(MADE), |password| password.text.clone());
     let mut wanted = binding::secret(user, cluster, &password, observed.authorities.as_deref());
@@ -301,11 +302,12 @@ fn bind(user: &CheckedUser, observed: &Observed, password: Option<&Password>) ->
     (!is_there).then(|| Plan::WriteBinding(Box::new(wanted)))
 }
 
-/// Whether all that is wanted is there, and nothing of the operator's that is wanted no more; others may have added to it.
+/// Whether `there` has everything in `wanted`, and none of the operator's obsolete entries. Additions by others are
+/// allowed.
 fn has_all_of(there: &Secret, wanted: &Secret) -> bool {
     let has_entry = |(key, value)| there.data.as_ref().and_then(|data| data.get(key)) == Some(value);
     let value = |secret: &Secret| serde_json::to_value(secret).unwrap_or_default();
-    // The mark of an earlier operator is of the values too: who sees it can try passwords against it.
+    // An earlier operator's fingerprint covers the values too, so anyone who sees it can test passwords against it.
     let shows_password = there.annotations().get(WRITTEN_ANNOTATION) == Some(&fingerprint(&value(wanted)));
     !shows_password
         && wanted.labels().iter().all(|(key, value)| there.labels().get(key) == Some(value))
@@ -313,7 +315,7 @@ fn has_all_of(there: &Secret, wanted: &Secret) -> bool {
         && stale_keys::of(&value(there), &value(wanted)).is_empty()
 }
 
-/// What the broker is to be told, where it is.
+/// Plans the declaration to send to the broker, if one is needed.
 fn tell(user: &CheckedUser, observed: &Observed, password: &Password) -> Plan {
     let declaration = declaration(user, password);
     let declare = |why, stale_owner, declaration| {

@@ -1,4 +1,4 @@
-//! What a user is, for people and programs: pure, but for the one write at the end.
+//! Computes the status of a `User`. Pure, except for the final write.
 
 use ferrymq_api::{Binding, CheckedUser, ConditionType, Reason, User, UserStatus, condition};
 use kube::runtime::events::EventType;
@@ -11,7 +11,7 @@ type Verdict = (ConditionType, Option<bool>, Reason, String);
 const TOO_OLD: &str = "the brokers do not know topicPermissions and limits, so a new user is not made, and one that exists keeps \
     all permissions of before; upgrade the brokers, see UpdateComplete of the MessageQueue";
 
-/// Writes the status where it says something new. Returns whether there is nothing more to do.
+/// Writes the status if it has changed. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &User,
     user: Option<&CheckedUser>,
@@ -29,8 +29,8 @@ pub(crate) async fn publish(
     }
     let before = ready(&old).map(|condition| condition.reason);
     let now = ready(&new);
-    // Of a resource that cannot be read this is only a part, and the rest of its status stays. So would a field that is left out:
-    // `of` takes none away.
+    // Use a patch: for an unreadable resource this is only part of the status, and the rest stays. An omitted field
+    // would stay too, but `of` never removes one.
     if !patch_status(resource, json!(new), context).await? {
         return Ok(settled);
     }
@@ -41,8 +41,8 @@ pub(crate) async fn publish(
     Ok(settled)
 }
 
-/// Whether a broker was ever seen to have the user as it was asked for. That stays in the status, also where none answers, or the
-/// spec cannot be.
+/// Whether a broker was ever seen to have the user as specified. The status keeps this even if no broker answers or the
+/// spec is invalid.
 pub(super) fn tells_of_a_user(resource: &User) -> bool {
     resource.status.as_ref().is_some_and(|status| status.binding.is_some())
 }
@@ -82,7 +82,7 @@ fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<Verdict> {
     }
 }
 
-/// A person has to change something.
+/// Returns the conditions for a problem that a person has to fix.
 fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
@@ -92,7 +92,7 @@ fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
     ]
 }
 
-/// It goes on by itself.
+/// Returns the conditions for a wait that ends without intervention.
 fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),

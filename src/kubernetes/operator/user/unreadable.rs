@@ -1,5 +1,5 @@
-//! A `User` that this version of the operator cannot read. Its deletion needs only three fields of its spec, and does not wait for
-//! the others: whoever has its password would get in so long.
+//! A `User` that this version of the operator cannot parse. Its deletion needs only three fields of the spec and does
+//! not wait for the others, because the password would keep working meanwhile.
 
 use std::sync::Arc;
 
@@ -16,17 +16,18 @@ use crate::{
     watched::{Unreadable, Watched, say_unreadable},
 };
 
-/// What of a spec says which user it is, and whether that goes with its resource.
+/// The spec fields that identify the user and say whether it is deleted with its resource.
 const NEEDED: [&str; 3] = ["cluster", "name", "deletionPolicy"];
 
-/// Reconciles a `User`, removes the user of one that cannot be read and is deleted, or says that it cannot be read.
+/// Reconciles a readable `User`. For an unreadable one, removes its user if it is being deleted, or else reports that
+/// it is unreadable.
 pub(crate) async fn reconcile_watched(
     mut watched: Arc<Watched<User>>,
     context: Arc<Context>,
 ) -> Result<Action, ReconcileError> {
     let is_deleted = watched.meta().deletion_timestamp.is_some() && finalizers::has(&*watched, USER_FINALIZER);
     if is_deleted && watched.readable().is_none() {
-        // No user goes by a policy that only the watch still has.
+        // Reread the resource, so that no user is removed under a stale policy from the watch.
         let Some(current) = finalizers::current(&*watched, USER_FINALIZER, &context).await? else {
             return Ok(Action::await_change());
         };
@@ -43,8 +44,8 @@ pub(crate) async fn reconcile_watched(
     Ok(context.after_step(&resource, step))
 }
 
-/// As much of a resource as the removal of its user needs. None unless the policy is `Delete`: a user that is retained is first
-/// told its last edit, which takes all of the spec.
+/// Returns the part of a resource needed to remove its user. `None` unless the policy is `Delete`: retaining a user
+/// first declares its last edit, which needs the whole spec.
 fn to_be_removed(unreadable: &Unreadable) -> Option<User> {
     let mut fields = unreadable.spec.as_object()?.clone();
     fields.retain(|field, _| NEEDED.contains(&field.as_str()));

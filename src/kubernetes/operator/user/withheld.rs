@@ -1,7 +1,7 @@
-//! What a user does not get while the brokers keep a password that may be one to be replaced. Pure.
+//! The permissions withheld from a user while the brokers keep a password that may need replacing. Pure.
 //!
-//! Whoever knows that password is to gain nothing, and what is taken away must not wait. Expressions cannot be compared, so only
-//! what surely takes nothing away is withheld: any other change of an expression counts at once.
+//! Whoever knows that password must gain nothing, but revocations must not wait. Expressions cannot be compared, so
+//! only changes that certainly revoke nothing are withheld. Any other change to an expression takes effect at once.
 
 use ferrymq_admin_api::{Permission, Restrictions, TopicPermission};
 
@@ -13,7 +13,7 @@ pub(super) const SENTENCE: &str = "so long the brokers keep the password of befo
 /// The expression that allows every name.
 const EVERYTHING: &str = ".*";
 
-/// The permissions that are wanted, without what surely only adds to those that are in force.
+/// Returns `wanted` without the changes that certainly only add to `in_force`.
 pub(super) fn without_additions(wanted: &[Permission], in_force: &[Permission]) -> Vec<Permission> {
     let permitted = |new: &Permission| {
         let old = in_force.iter().find(|old| old.virtual_host == new.virtual_host)?;
@@ -27,8 +27,8 @@ pub(super) fn without_additions(wanted: &[Permission], in_force: &[Permission]) 
     wanted.iter().filter_map(permitted).collect()
 }
 
-/// Returns the restrictions that are wanted, without what surely only widens those in force. To take a topic permission out
-/// allows every key, so it stays.
+/// Returns `wanted` without the changes that certainly only loosen `in_force`. Removing a topic permission allows every
+/// key, so it is kept.
 pub(super) fn still_restricted(wanted: &Restrictions, in_force: &Restrictions) -> Restrictions {
     let mut all = in_force.topic_permissions.clone();
     for new in &wanted.topic_permissions {

@@ -1,4 +1,4 @@
-//! Where brokers archive, and what a new cluster begins with: their configuration, and what they mount for it.
+//! Configuration and mounts for the archive that brokers write to, and for the one that a new cluster is restored from.
 
 use ferrymq_admin_api::{ArchiveConfiguration, ArchiveDestination};
 use ferrymq_api::{ArchiveSource, Cluster};
@@ -14,10 +14,10 @@ use crate::names::{ARCHIVE, Archived, RESTORE};
 /// The entry of a Secret that objects are encrypted with.
 const ENCRYPTION_KEY: &str = "encryption-key";
 
-/// The entry of a Secret with authorities that a store's certificate is trusted by.
+/// The Secret entry with the CAs that verify a store's certificate.
 const AUTHORITIES: &str = "ca.crt";
 
-/// The entries of a Secret that let one in.
+/// Returns the Secret entries that hold the store's credentials.
 fn credentials(source: &ArchiveSource) -> &'static [&'static str] {
     let destination = &source.destination;
     if destination.s3.is_some() {
@@ -38,7 +38,7 @@ pub(crate) fn archive(cluster: &Cluster) -> Option<ArchiveConfiguration> {
     Some(ArchiveConfiguration { most_bytes_a_second: backup.bandwidth, ..configuration })
 }
 
-/// The archive that the cluster begins with.
+/// The archive that the cluster is restored from.
 pub(super) fn restore_from(cluster: &Cluster) -> Option<ArchiveConfiguration> {
     let restore = cluster.restore.as_ref()?;
     configuration(&restore.source, restore.folder.clone(), &RESTORE)
@@ -94,18 +94,18 @@ pub(super) fn volumes(cluster: &Cluster) -> Vec<Volume> {
     volumes
 }
 
-/// What it takes to reach an archive.
+/// Returns the volumes needed to access an archive.
 pub(super) fn volumes_of(source: &ArchiveSource, at: &Archived) -> Vec<Volume> {
     let secrets = source.credentials_secret().map(|name| (name, credentials(source))).into_iter();
     let secrets = secrets.chain(source.ca_secret().map(|name| (name, &[AUTHORITIES][..])));
     let secrets = secrets.chain(source.encryption_secret.as_deref().map(|name| (name, &[ENCRYPTION_KEY][..])));
-    // Whatever else is in a Secret is not for here: one may have what the other is named for.
+    // Project only these entries: one Secret may also contain an entry that should come from another.
     let item = |key: &&str| KeyToPath { key: (*key).to_owned(), path: (*key).to_owned(), mode: None };
     let projected = secrets.map(|(name, entries)| VolumeProjection {
         secret: Some(SecretProjection {
             name: name.to_owned(),
             items: Some(entries.iter().map(item).collect()),
-            // A broker starts without, and says what is missing: what it holds is worth more than its archive.
+            // A broker starts without the Secret and reports what is missing: its data matters more than its archive.
             optional: Some(true),
         }),
         ..VolumeProjection::default()
@@ -140,14 +140,14 @@ pub(super) fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
     mounts
 }
 
-/// Where that is in a pod which writes to the archive, or only reads.
+/// Returns the mounts of an archive's volumes, writable or read-only.
 pub(super) fn mounts_of(source: &ArchiveSource, at: &Archived, read_only: bool) -> Vec<VolumeMount> {
     let mut mounts = vec![mount(at.secrets_volume, at.secrets, true)];
     mounts.extend(source.claim().map(|_| mount(at.volume, at.directory, read_only)));
     mounts
 }
 
-/// What of it brokers are started anew for; nothing where there is none of it.
+/// Returns the archive settings whose change restarts the brokers, or `None` if there are none.
 pub(super) fn input(cluster: &Cluster) -> Option<Value> {
     let (archive, restore) = (archive(cluster), restore_from(cluster));
     if archive.is_none() && restore.is_none() {

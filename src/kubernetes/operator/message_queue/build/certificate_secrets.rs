@@ -1,5 +1,5 @@
-//! The Secrets with what the operator makes: of an authority, and of a certificate that it signed. Their keys are those of
-//! every `kubernetes.io/tls` Secret, and `ca.crt`.
+//! The Secrets for an operator-generated CA and for a certificate that it signed. They have the keys of every
+//! `kubernetes.io/tls` Secret, plus `ca.crt`.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! The file that brokers start with, and the record of what their pods are made of. A pod carries its file along: so whatever
-//! changes in it restarts brokers, one after the other, and one that restarts by itself has the file that it had, whatever
-//! becomes of the ConfigMap. Why: `docs/decisions/0020-a-broker-carries-its-configuration.md`.
+//! The brokers' configuration file, and the record of their pods' recipe. Each pod carries its own copy of the file. So
+//! any change to it causes a rolling restart, and a broker that restarts by itself keeps its file, whatever happens to
+//! the ConfigMap. Why: `docs/decisions/0020-a-broker-carries-its-configuration.md`.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +24,10 @@ pub(crate) fn config_map(cluster: &Cluster, plan: &Plan, token: &str) -> Result<
     let template = stateful_set::template(cluster, plan);
     let (configuration, shared) = match carried(&template) {
         Some(file) => (file.clone(), plan.shared.clone()),
-        // Of an earlier version.
+        // The template comes from an earlier version.
         None => {
             let known = plan.kept.as_ref().and_then(|kept| kept.configuration.clone());
-            // It is lost: the listeners that the pods have are known.
+            // If the file is lost, rebuild it from the pods' listeners, which are known.
             let file = known.unwrap_or_else(|| file(&plan.as_led_to(cluster)));
             (file.clone(), Some(file))
         }
@@ -58,7 +58,7 @@ pub(super) fn file(cluster: &Cluster) -> String {
     format!("{:#}", json!(configuration(cluster)))
 }
 
-/// Brokers listen at every address, of IPv4 and IPv6: which of them pods have is the network's matter.
+/// Brokers listen on all IPv4 and IPv6 addresses, because the network decides which ones pods get.
 fn configuration(cluster: &Cluster) -> Configuration {
     let name = &cluster.name;
     let domain = format!("{}.{}.svc", names::nodes_service(name), cluster.namespace);

@@ -12,7 +12,7 @@ use crate::{message_queue::dereference::Credentials, names};
 /// The type of a Secret that has all that a client needs.
 pub(crate) const BINDING_TYPE: &str = "servicebinding.io/rabbitmq";
 
-/// The key of the authorities that a client is to trust.
+/// The key of the CAs that a client should trust.
 pub(crate) const AUTHORITIES_KEY: &str = "ca.crt";
 
 /// The key of the port of the listener with TLS.
@@ -21,12 +21,12 @@ pub(crate) const SECURE_PORT_KEY: &str = "amqps-port";
 /// The key of its URI.
 pub(crate) const SECURE_URI_KEY: &str = "amqps-uri";
 
-/// Who a client is, and whom it is to trust.
+/// A client's credentials and the CAs that it should trust.
 pub(crate) struct Binding<'a> {
     pub(crate) username: &'a str,
     pub(crate) password: &'a str,
     pub(crate) virtual_host: &'a str,
-    /// Who signed the certificates of listeners with TLS, as PEM.
+    /// The CAs that signed the TLS listeners' certificates, as PEM.
     pub(crate) authorities: Option<&'a str>,
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn binding_entries(cluster: &Cluster, binding: &Binding<'_>) -> BTree
         ("virtual-host", binding.virtual_host.to_owned()),
     ]);
     let (user, password) = (percent_encoded(binding.username), percent_encoded(binding.password));
-    // Where a URI ends with a slash, the virtual host is not named, and is the first one.
+    // A URI that ends with a slash names no virtual host, so the default one is used.
     let path = if binding.virtual_host == "/" { String::new() } else { percent_encoded(binding.virtual_host) };
     let uri =
         |listener: &ListenerPort| format!("{}://{user}:{password}@{host}:{}/{path}", listener.scheme(), listener.port);
@@ -73,7 +73,7 @@ pub(crate) fn binding_entries(cluster: &Cluster, binding: &Binding<'_>) -> BTree
     entries.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into_bytes()))).collect()
 }
 
-/// A text as part of a URL: RFC 3986, section 2.1; all but the unreserved characters.
+/// Percent-encodes all but the unreserved characters (RFC 3986, section 2.1).
 fn percent_encoded(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {

@@ -1,4 +1,4 @@
-//! Services of listeners that are reached from elsewhere: one for all brokers, and one for each where the spec asks for it.
+//! The Services of exposed listeners: one for all brokers, and one per broker if the spec asks for it.
 
 use ferrymq_api::{Cluster, ExposeType, Exposure, ListenerPort, TrafficPolicy};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -9,7 +9,7 @@ use crate::names;
 /// The label that a StatefulSet gives each of its pods.
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 
-/// The Services of a cluster that has so many brokers, with their names.
+/// Returns the Services, with their names, for a cluster of `brokers` brokers.
 pub(crate) fn exposed_services(cluster: &Cluster, brokers: u32) -> Vec<(String, Service)> {
     let exposed = cluster.listeners.iter().filter_map(|listener| Some((listener, listener.exposure.as_ref()?)));
     let mut services = Vec::new();
@@ -32,7 +32,7 @@ fn exposed_service(
     metadata.annotations = Some(exposure.annotations.clone());
     let mut selector = names::selector(&cluster.name);
     selector.extend(ordinal.map(|ordinal| (POD_NAME_LABEL.to_owned(), names::pod(&cluster.name, ordinal))));
-    // Of several Services only one can have a certain port of the machines.
+    // Only one Service can have a given node port.
     let node_port = exposure.node_port.filter(|_| ordinal.is_none());
     let balanced = exposure.kind == ExposeType::LoadBalancer;
     let ranges = Some(exposure.load_balancer_source_ranges.clone()).filter(|ranges| balanced && !ranges.is_empty());

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::object_meta;
 use crate::{message_queue::certificates::client_names, names};
 
-/// The request for a certificate of the listeners; none where it does not come from cert-manager.
+/// Returns the request for the listeners' certificate, or `None` if cert-manager does not issue it.
 pub(crate) fn issued_certificate(cluster: &Cluster) -> Option<Value> {
     let CertificateSource::CertManager { issuer, life } = &cluster.tls.as_ref()?.source else { return None };
     let name = names::issued_certificate(&cluster.name);
@@ -22,7 +22,7 @@ pub(crate) fn issued_certificate(cluster: &Cluster) -> Option<Value> {
             "dnsNames": hosts,
             "ipAddresses": addresses,
             "duration": format!("{}s", life.as_secs()),
-            // Two thirds of its life, as of every certificate here.
+            // Renew after two thirds of the lifetime, like every certificate here.
             "renewBefore": format!("{}s", life.as_secs() / 3),
             "usages": ["digital signature", "server auth"],
             "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},

@@ -59,7 +59,7 @@ pub(crate) fn objects(
     let led_to = &plan.as_led_to(cluster);
     let authorities = client_authorities(cluster, plan, observed, made);
     let mut objects = vec![
-        // First: the writing ends at what pods need and is refused, and machines are drained all the same.
+        // This comes first: writing stops when an object that pods need is refused, but machines are still drained.
         Object::new(
             Kind::PodDisruptionBudget,
             names::pod_disruption_budget(name),
@@ -100,17 +100,19 @@ pub(crate) fn objects(
         objects.insert(before_exposed, Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
     }
     objects.push(Object::new(Kind::StatefulSet, names::stateful_set(name), &stateful_set(cluster, plan))?);
-    // What a StatefulSet says is tried counts as of the recipe in the ConfigMap. So another recipe is recorded only when it says
-    // that no more: else, where the writing breaks off between the two, what was given up is waited for, and for ever.
+    // The trial noted on the StatefulSet refers to the recipe in the ConfigMap. So record a new recipe only after the
+    // note is gone. Otherwise, if writing stops between the two, the operator would wait for ever for an abandoned
+    // trial.
     if trial::is_under_way(observed) && plan.kept.is_none() {
         objects.sort_by_key(|object| object.kind == Kind::ConfigMap);
     }
     Ok(objects)
 }
 
-/// Has clients told of a new authority only once its Secret is written, and still before what it signs is: each look that does not
-/// get so far makes another one, and all of them would gather in `ca.crt`. Not so of one that signs only later: the time that
-/// clients have to come to trust it counts from when it was made.
+/// Orders the writes so that clients learn of a new CA after its Secret is written, but before the certificate that it
+/// signs. Each reconcile that fails to write that Secret generates another CA, and all would accumulate in `ca.crt`.
+/// This does not apply to a CA that signs only later: the time that clients have to start trusting it counts from its
+/// creation.
 fn keep_authority_first(cluster: &Cluster, plan: &Plan, objects: &mut [Object]) {
     let decided = plan.certificates.clients.as_ref();
     let signs_at_once = decided.is_some_and(|it| it.authority != Next::Keep && it.certificate != Next::Keep);
@@ -124,7 +126,7 @@ fn keep_authority_first(cluster: &Cluster, plan: &Plan, objects: &mut [Object]) 
     }
 }
 
-/// What the pods need before they start: their volumes are of these.
+/// Returns the certificate objects. Pods need them to start, because they back the pods' volumes.
 fn certificates(cluster: &Cluster, made: &Made) -> Result<Vec<Object>, ReconcileError> {
     let name = &cluster.name;
     let mut objects = Vec::new();
@@ -148,9 +150,10 @@ fn certificates(cluster: &Cluster, made: &Made) -> Result<Vec<Object>, Reconcile
     Ok(objects)
 }
 
-/// Whom clients are to trust: PEM; none where nobody says so. While brokers take their certificate from another Secret than the
-/// spec says, or one of its own Secrets is in the way, also those whom they were told to trust so far. So too where a
-/// certificate that names nobody is theirs, or is missing or cannot be used: brokers go on showing the one that they have.
+/// Returns the CAs that clients should trust, as PEM, or `None` if none is known. Includes the previously published CAs
+/// while brokers take their certificate from a different Secret than the spec says, or while a conflict blocks one of
+/// its Secrets. Also includes them if a certificate that comes without a CA was signed by them, or is missing or
+/// unusable: brokers then keep presenting their current one.
 fn client_authorities(cluster: &Cluster, plan: &Plan, observed: &Observed, made: &Made) -> Option<String> {
     let asked = client_secret(cluster);
     let kept = plan.kept.as_ref().and_then(|kept| kept.template.spec.as_ref());
@@ -169,7 +172,7 @@ fn client_authorities(cluster: &Cluster, plan: &Plan, observed: &Observed, made:
     }
 }
 
-/// Whether the certificate that somebody else makes, or one between it and its authority, is from one of these: PEM.
+/// Whether one of `authorities` (PEM) issued the externally provided certificate or one of its intermediates.
 fn have_signed(authorities: &str, observed: &Observed) -> bool {
     let given = observed.given_certificate.as_ref().and_then(|it| secret_text(it, ferrymq_tls::CERTIFICATE_FILE));
     let chain = ferrymq_tls::certificates(given.unwrap_or_default().as_bytes());
@@ -177,7 +180,7 @@ fn have_signed(authorities: &str, observed: &Observed) -> bool {
     chain.iter().any(|(signed, _)| authorities.iter().any(|(authority, _)| signed.is_from(authority)))
 }
 
-/// Who signs the certificate that the spec asks for.
+/// Returns the CAs of the certificate that the spec asks for.
 fn asked_authorities<'a>(observed: &'a Observed, made: &'a Made) -> Option<&'a str> {
     let given = || observed.given_certificate.as_ref()?.data.as_ref()?.get(ferrymq_tls::CA_FILE);
     let given = || std::str::from_utf8(&given()?.0).ok().filter(|text| !text.trim().is_empty());
@@ -195,7 +198,7 @@ fn object_meta(cluster: &Cluster, name: String) -> ObjectMeta {
     }
 }
 
-/// A cluster as the owner of an object, which goes with it.
+/// Returns the owner reference that has an object deleted along with its cluster.
 pub(crate) fn owner(cluster: &Cluster) -> OwnerReference {
     OwnerReference {
         api_version: format!("{}/{}", ferrymq_api::GROUP, ferrymq_api::VERSION),
@@ -207,7 +210,7 @@ pub(crate) fn owner(cluster: &Cluster) -> OwnerReference {
     }
 }
 
-/// A port of a Service, which leads to the port of the same name of a pod.
+/// A Service port that targets the pod's port of the same name.
 fn service_port(name: &str, port: u16, protocol: &str) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),

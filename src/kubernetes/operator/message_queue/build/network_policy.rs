@@ -1,11 +1,11 @@
-//! Who may reach the brokers: clients at the listeners, whoever reads metrics, and to what brokers say among themselves
-//! brokers and the operator. It does something where the network of the Kubernetes cluster enforces such policies.
+//! Who may reach the brokers: clients on the listeners, scrapers on the metrics port, and brokers and the operator on
+//! the internal ports. It takes effect only if the Kubernetes network enforces such policies.
 //!
-//! A mesh in Istio's ambient mode brings to a port of its own what is for any of these, and the policy is enforced before
-//! that. Whoever may come to one of them may come there; outside of such a mesh nothing listens at it.
+//! Istio's ambient mode tunnels traffic for all these ports through a port of its own, and the policy is enforced in
+//! front of that. Whoever may reach any of the ports may reach that one; outside such a mesh nothing listens on it.
 //!
-//! So does Linkerd, at another port. That one is only for those whom no `from` shuts out, as the proxy takes them on to any
-//! port; and for brokers and the operator.
+//! Linkerd does the same on another port. Its proxy forwards to any port, so that port is open only to peers that no
+//! `from` excludes, and to brokers and the operator.
 
 use std::collections::BTreeMap;
 
@@ -33,18 +33,18 @@ const LINKERD_PORT: i32 = 4143;
 /// The label that the chart gives the operator's pods.
 const OPERATOR_LABEL: (&str, &str) = ("app.kubernetes.io/name", "ferrymq-operator");
 
-/// Where the probes of a machine's kubelet come from in an ambient mesh: addresses that are reached from nowhere else.
+/// The source addresses of kubelet probes in an ambient mesh. They are not reachable from anywhere else.
 const MESH_PROBES: [&str; 2] = ["169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"];
 
-/// The policy; `operator` is the operator's namespace, where it runs in the Kubernetes cluster. `let_in` are the listeners as it is
-/// to have them now: the cluster's, unless it waits for a Service.
+/// Builds the policy. `operator` is the operator's namespace, if it runs in the Kubernetes cluster. `let_in` are the
+/// listeners that the policy should have now: the cluster's, unless the policy waits for a Service.
 pub(crate) fn network_policy(
     cluster: &Cluster,
     let_in: &[ListenerPort],
     policy: &NetworkPolicySpec,
     operator: Option<&str>,
 ) -> NetworkPolicy {
-    // By the names of ports: while a listener gets another one, it is right for brokers with the old one too.
+    // Use port names, so that while a listener's port changes the rule also fits brokers with the old port.
     let listeners = let_in.iter().map(|listener| rule(&[&listener.name], listener.from.clone()));
     let brokers = NetworkPolicyPeer { pod_selector: Some(selector(cluster)), ..NetworkPolicyPeer::default() };
     let own = [
@@ -70,7 +70,7 @@ pub(crate) fn network_policy(
     }
 }
 
-/// The ports of these names for these peers; for everybody, where there are none.
+/// A rule that opens the named ports to `from`, or to everybody if `from` is empty.
 fn rule(ports: &[&str], from: Vec<NetworkPolicyPeer>) -> NetworkPolicyIngressRule {
     rule_of(ports.iter().map(|name| IntOrString::String((*name).to_owned())).collect(), from)
 }
@@ -84,7 +84,7 @@ fn rule_of(ports: Vec<IntOrString>, from: Vec<NetworkPolicyPeer>) -> NetworkPoli
     }
 }
 
-/// All peers of these rules, each once; none, which is everybody, where one of them is for everybody.
+/// Returns the union of the rules' peers. Empty (everybody) if any rule admits everybody.
 fn all_peers(rules: &[NetworkPolicyIngressRule]) -> Vec<NetworkPolicyPeer> {
     let mut peers = Vec::new();
     for rule in rules {
@@ -98,7 +98,7 @@ fn all_peers(rules: &[NetworkPolicyIngressRule]) -> Vec<NetworkPolicyPeer> {
     peers
 }
 
-/// These peers, and those that each list lets in; none, which is everybody, where all lists are for everybody.
+/// Returns `peers` plus those that every list admits. Empty (everybody) if all lists admit everybody.
 fn common_peers(lists: &[&[NetworkPolicyPeer]], mut peers: Vec<NetworkPolicyPeer>) -> Vec<NetworkPolicyPeer> {
     let Some(first) = lists.iter().copied().find(|list| !list.is_empty()) else { return Vec::new() };
     for peer in first {

@@ -1,5 +1,5 @@
-//! The brokers' own names: one address each, also while they are not ready, because they become ready by finding each
-//! other.
+//! The headless Service that gives each broker a DNS name. It includes unready brokers, because they become ready by
+//! finding each other.
 
 use ferrymq_api::Cluster;
 use k8s_openapi::api::core::v1::{Service, ServiceSpec};

@@ -21,12 +21,12 @@ use crate::{
 /// The user and group that brokers run as.
 const USER: i64 = 10_001;
 
-/// How long a broker may take to answer its first probe. It answers none until its journal is open, which takes the longer the
-/// more records are in it; and one that is killed meanwhile begins again from the start, so it would never come up.
+/// How long a broker may take to answer its first probe. It answers none until its journal is open, which takes longer
+/// with more records. A broker that is killed meanwhile starts over, so it would never come up.
 const START_SECONDS: i32 = 6 * 60 * 60;
 
-/// The volume of the file that a broker starts with. Earlier versions had another one, `config`: one of the same name could come
-/// to be of both kinds, which no pod can have (<https://github.com/kubernetes/kubernetes/issues/112014>).
+/// The volume of the broker's configuration file. Earlier versions had a different one, `config`. Reusing that name
+/// could produce a volume of both types, which is invalid (<https://github.com/kubernetes/kubernetes/issues/112014>).
 const CONFIG_VOLUME: &str = "configuration";
 
 pub(super) fn template(cluster: &Cluster, image: &str, pull_policy: Option<&str>) -> PodTemplateSpec {
@@ -80,7 +80,7 @@ fn container(cluster: &Cluster, image: &str, pull_policy: Option<&str>) -> Conta
         args: Some(vec!["broker".to_owned(), "--config".to_owned(), config.clone()]),
         env: Some(vec![
             of_field("FERRYMQ_NODE_NAME", "metadata.name"),
-            // All else comes along where a pod is copied into another namespace.
+            // Everything else stays the same if a pod is copied into another namespace.
             of_field("FERRYMQ_POD_NAMESPACE", "metadata.namespace"),
             EnvVar { name: "FERRYMQ_CONFIG".to_owned(), value: Some(config), ..EnvVar::default() },
         ]),
@@ -103,7 +103,7 @@ fn container(cluster: &Cluster, image: &str, pull_policy: Option<&str>) -> Conta
             }),
             ..Lifecycle::default()
         }),
-        // What a broker says last, the status says too.
+        // Shows a broker's last log lines in the status.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts(cluster)),
         ..Container::default()
@@ -132,7 +132,7 @@ fn port(name: &str, port: u16) -> ContainerPort {
     }
 }
 
-/// Something of the pod itself.
+/// Selects a field of the pod itself.
 fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.to_owned(), ..ObjectFieldSelector::default() }
 }
@@ -184,7 +184,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         of_secret("token", names::token_secret(&cluster.name), None),
         of_secret(names::INTERNAL_TLS_VOLUME, names::internal_certificate(&cluster.name), None),
     ];
-    // A broker starts without: what it holds for others is worth more than a listener.
+    // A broker starts without this Secret: its replicas matter more than a listener.
     volumes.extend(client_secret(cluster).map(|secret| of_secret(names::CLIENT_TLS_VOLUME, secret, Some(true))));
     volumes.extend(archives::volumes(cluster));
     volumes
@@ -226,7 +226,7 @@ pub(super) fn container_security() -> SecurityContext {
     }
 }
 
-/// What the spec says. Where it says nothing of what brokers keep away from, they keep away from each other.
+/// Returns the spec's affinity. If it has no pod anti-affinity, brokers avoid each other.
 fn affinity(cluster: &Cluster) -> Affinity {
     let mut affinity = cluster.pods.template.affinity.clone().unwrap_or_default();
     affinity.pod_anti_affinity.get_or_insert_with(|| PodAntiAffinity {

@@ -1,16 +1,16 @@
-//! At most as many brokers may be evicted at once as leave every queue its majority; one in any case where all are well,
-//! because a machine that can never be drained costs more than a queue with a single mirror being away for a moment. A
-//! broker that is not ready may be evicted always where its volume stays: it serves nothing. One that lies on a machine may go
-//! with that, once it is drained, and the last copy of a queue is on a broker that is not ready: there the budget counts for all.
-//! Where a volume whose claim is deleted or `Lost` has what is nowhere else, none may go, ready or not. Nor while Kubernetes would
-//! not make one of the pods again.
+//! The budget allows as many concurrent evictions as leave every queue its quorum. It allows at least one if all
+//! brokers are healthy, because a machine that can never be drained costs more than a brief outage of a queue with a
+//! single mirror. An unready broker serves nothing, so it may always be evicted if its volume survives. A machine-local
+//! volume may disappear with the drained machine, and a queue's last copy is on an unready broker, so with such volumes
+//! the budget applies to all pods. No broker, ready or not, may be evicted if a volume whose claim is deleted or `Lost`
+//! holds the only copy of some data, or while Kubernetes would not recreate one of the pods.
 //!
-//! Kubernetes counts pods that are ready, and a broker is ready long before it has all that it is to hold. So the budget is
-//! what the mirrors that are in sync can spare now. It shrinks as soon as a broker goes, and grows again when that one is
-//! filled: it never counts on one that is away, whose return would let the next one go at once.
+//! Kubernetes counts ready pods, but a broker is ready long before it has caught up. So the budget is what the in-sync
+//! mirrors can spare now. It shrinks as soon as a broker goes down, and grows again once that broker has caught up. It
+//! never counts on an absent broker, whose return would allow the next eviction at once.
 //!
-//! A broker that was asked for and that no machine takes is missing for Kubernetes, too. As long as it has never come in, it is no
-//! reason to wait: so many more may be missing.
+//! Kubernetes also counts a requested but unschedulable broker as unavailable. If that broker has never joined, it is
+//! no reason to wait, so the budget grows by the number of such brokers.
 
 use std::collections::BTreeSet;
 
@@ -30,8 +30,9 @@ use crate::{
 };
 
 pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> PodDisruptionBudget {
-    // With `AlwaysAllow` Kubernetes evicts a pod that is not ready without a look at the budget, also at one of none.
-    // For volumes on machines that is ruled out beforehand: a drain that tries again and again is there before the operator.
+    // With `AlwaysAllow` Kubernetes evicts an unready pod regardless of the budget, even a budget of zero. For
+    // machine-local volumes this is disabled in advance, because a drain that keeps retrying is faster than the
+    // operator.
     let unready =
         if observed.volumes_on_machines || is_shut(cluster, observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
     PodDisruptionBudget {
@@ -46,7 +47,8 @@ pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> P
     }
 }
 
-/// Whether a broker would take along what is nowhere else, or would get no new pod: a budget cannot name one pod, so none may go.
+/// Whether evicting some broker would lose the only copy of data, or leave it without a new pod. A budget cannot single
+/// out a pod, so then none may be evicted.
 fn is_shut(cluster: &Cluster, observed: &Observed) -> bool {
     let mut running =
         observed.pods.range(..observed.replicas()).filter(|(_, pod)| pod.metadata.deletion_timestamp.is_none());
@@ -61,7 +63,7 @@ fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
     }
     let most = u64::from(with_recorded_mirrors(cluster, observed.resource.as_ref()).tolerated_failures().max(1));
     let Some(view) = &observed.view else {
-        // Nobody says how the mirrors are: what was right when somebody did is not made more by that.
+        // The mirrors' state is unknown, so do not raise the last known budget.
         return budget(&cluster.name, observed).map_or(most, |before| before.min(most));
     };
     let away = away(observed, view);
@@ -69,19 +71,20 @@ fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
     spare + never_placed(cluster, observed, view)
 }
 
-/// Pods that are missing for Kubernetes, and hold nothing: no machine takes them, and their brokers are none of the cluster.
+/// Counts the pods that Kubernetes sees as unavailable but that hold no data: they are unschedulable, and their brokers
+/// are not members.
 fn never_placed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus) -> u64 {
-    // Who does not hear the catalogue's leader may not know yet who came in.
+    // A broker without contact to the catalogue's leader may not know of new members yet.
     if !majority::is_catalogue_led(view) {
         return 0;
     }
-    // Where there are to be fewer, the budget is written before the StatefulSet is.
+    // On a scale-down, the budget is written before the StatefulSet.
     let pods = observed.pods.range(..scale::decide(cluster, observed).replicas.min(observed.replicas()));
     let is_member = |ordinal: u32| view.nodes.iter().any(|node| node.ordinal == ordinal);
     pods.filter(|(ordinal, pod)| machines::unplaced_since(pod).is_some() && !is_member(**ordinal)).count() as u64
 }
 
-/// How many may be evicted as the budget is now, where there is one.
+/// Returns `maxUnavailable` of the existing budget, if any.
 pub(crate) fn budget(cluster: &str, observed: &Observed) -> Option<u64> {
     let budget = observed.objects.get(&(Kind::PodDisruptionBudget, names::pod_disruption_budget(cluster)))?;
     budget.data.pointer("/spec/maxUnavailable")?.as_u64()
@@ -94,13 +97,13 @@ fn away(observed: &Observed, view: &ClusterStatus) -> BTreeSet<u64> {
     away.map(|node| node.id).collect()
 }
 
-/// How many mirrors of a shard may go now; none where that is not for other brokers to wait for.
+/// How many mirrors of a shard may be evicted now. `None` if the shard should not hold up other brokers.
 fn spare(shard: &ShardView, away: &BTreeSet<u64>) -> Option<u64> {
     let is_there = |node: u64| shard.in_sync.contains(&node) && !away.contains(&node);
     match shard.placed_on.len().max(shard.voters.len()) {
-        // It is away with its broker, whatever the others do.
+        // The shard is down whenever its broker is, whatever the others do.
         0 | 1 => None,
-        // It stops without either; one of them has all that there is while the other is filled.
+        // The shard needs both mirrors to run; while one catches up, the other has the only full copy.
         2 => Some((shard.voters.iter().filter(|node| is_there(**node)).count() as u64).saturating_sub(1)),
         _ => Some(majority::spare(shard, is_there)),
     }

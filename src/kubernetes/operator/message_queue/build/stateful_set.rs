@@ -48,20 +48,20 @@ pub(crate) fn stateful_set(cluster: &Cluster, plan: &Plan) -> StatefulSet {
             type_: Some("OnDelete".to_owned()),
             ..StatefulSetUpdateStrategy::default()
         }),
-        // Only what is replaced by hand and comes back is of interest; ten old templates are not.
+        // Only a revision that is replaced by hand and comes back matters; ten old templates do not.
         revision_history_limit: Some(2),
         ..StatefulSetSpec::default()
     };
     StatefulSet { metadata, spec: Some(spec), ..StatefulSet::default() }
 }
 
-/// The pods: as they were decided last, where that is to stay.
+/// Returns the pod template: the previous one if the plan keeps it.
 pub(super) fn template(cluster: &Cluster, plan: &Plan) -> PodTemplateSpec {
     let kept = plan.kept.as_ref().map(|kept| kept.template.clone());
     kept.unwrap_or_else(|| pod::template(cluster, &plan.image, plan.pull_policy.as_deref()))
 }
 
-/// The claims are never the StatefulSet's: one that somebody deletes would take all messages with it. See `reclaim.rs`.
+/// The StatefulSet never owns the claims, or deleting it would delete all messages. See `reclaim.rs`.
 fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     StatefulSetPersistentVolumeClaimRetentionPolicy {
         when_deleted: Some("Retain".to_owned()),
@@ -92,7 +92,8 @@ fn claim(cluster: &Cluster, plan: &Plan) -> PersistentVolumeClaim {
     }
 }
 
-/// What of the spec goes into pods and configuration. Pods are replaced when this changes, and only then.
+/// Fingerprints the parts of the spec that affect pods and configuration. Pods are replaced when this changes, and only
+/// then.
 ///
 /// A setting that is added in a later version must be left out while it has its default: else that version, once
 /// installed, would restart every broker.

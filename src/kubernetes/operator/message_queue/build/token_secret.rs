@@ -1,4 +1,4 @@
-//! What brokers show each other, and the operator shows them.
+//! The token with which brokers authenticate to each other, and the operator to them.
 
 use std::collections::BTreeMap;
 

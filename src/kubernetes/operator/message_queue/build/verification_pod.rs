@@ -1,5 +1,5 @@
-//! The pod that restores a backup to see whether it can be: on a volume that goes with it, with bounded resources. It runs
-//! beside the cluster, with the same Secrets, identity and volumes at hand; why not elsewhere is in
+//! The pod that verifies a backup by restoring it to an ephemeral volume, with bounded resources. It runs beside the
+//! cluster, with the same Secrets, identity and volumes. Why:
 //! `docs/decisions/0017-a-backup-is-verified-beside-its-cluster.md`.
 
 use std::collections::BTreeMap;
@@ -29,11 +29,11 @@ use crate::{
 const LIMIT_SECONDS: i64 = 6 * 3600;
 const SCRATCH_VOLUME: &str = "scratch";
 const SCRATCH: &str = "/scratch";
-/// How the labels and annotations begin by which a pod gets its identity in a cloud: Azure's workload identity, the pod
-/// identity before that, and kube2iam or kiam.
+/// Prefixes of the labels and annotations that give a pod its cloud identity: Azure workload identity, the older pod
+/// identity, and kube2iam or kiam.
 const OF_IDENTITY: [&str; 3] = ["azure.workload.identity/", "aadpodidbinding", "iam.amazonaws.com/"];
 
-/// The pod; none where the cluster is not archived.
+/// Builds the pod. Returns `None` if the cluster is not archived.
 pub(crate) fn verification_pod(
     cluster: &Cluster,
     backup: &Backup,
@@ -57,13 +57,13 @@ pub(crate) fn verification_pod(
         args: Some(args),
         resources: Some(resources()),
         security_context: Some(container_security()),
-        // What it says last, the status says too.
+        // Shows its last log lines in the status.
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(mounts),
         ..Container::default()
     };
     let mut labels = of_identity(&ours.labels);
-    // None by which it could be taken for a broker.
+    // No label that would make it look like a broker.
     labels.extend([
         ("app.kubernetes.io/name".to_owned(), "ferrymq-verification".to_owned()),
         ("app.kubernetes.io/instance".to_owned(), cluster.name.clone()),
@@ -101,22 +101,22 @@ pub(crate) fn verification_pod(
     })
 }
 
-/// Those of the brokers' labels or annotations that give them their identity, and no others. By another label a Service or a
-/// budget of the user's could count this pod as a broker, or an anti-affinity keep a broker off its machine; another annotation
-/// may name a container or a volume that it does not have.
+/// Keeps only the identity-related labels or annotations of the brokers. Other labels could make a user's Service or
+/// budget count this pod as a broker, or make an anti-affinity keep a broker off its machine. Other annotations may
+/// name a container or volume that it lacks.
 fn of_identity(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut kept = all.clone();
     kept.retain(|key, _| OF_IDENTITY.into_iter().any(|start| key.starts_with(start)));
     kept
 }
 
-/// Only the machines that brokers may be on; which pods these want beside them is nothing to this one.
+/// Returns only the brokers' node affinity; their pod affinity is irrelevant to this pod.
 fn machines(cluster: &Cluster) -> Option<Affinity> {
     let node_affinity = cluster.pods.template.affinity.as_ref()?.node_affinity.clone()?;
     Some(Affinity { node_affinity: Some(node_affinity), ..Affinity::default() })
 }
 
-/// Lets the pod go only to a machine that a broker's pod is on; so it waits while there is none.
+/// Restricts the pod to machines that have a broker pod, so it waits while there is none.
 pub(crate) fn keep_beside_broker(pod: &mut Pod, cluster: &Cluster) {
     let beside = PodAffinityTerm {
         label_selector: Some(selector(cluster)),
@@ -129,7 +129,7 @@ pub(crate) fn keep_beside_broker(pod: &mut Pod, cluster: &Cluster) {
     });
 }
 
-/// An archive, as it is typed.
+/// Returns the command-line arguments that specify an archive.
 fn place(archive: &ArchiveConfiguration) -> Vec<String> {
     let below = |prefix: &str| if prefix.is_empty() { String::new() } else { format!("/{prefix}") };
     let mut more = Vec::new();
@@ -152,7 +152,7 @@ fn place(archive: &ArchiveConfiguration) -> Vec<String> {
     typed
 }
 
-/// A volume for all that the brokers hold together, each message once.
+/// A volume large enough for the data of all brokers, counting each message once.
 fn scratch(cluster: &Cluster) -> Volume {
     let brokers = u64::from(cluster.replicas.max(1)).div_ceil(u64::from(cluster.mirrors.max(1)));
     let bytes = cluster.storage.bytes.saturating_mul(brokers);

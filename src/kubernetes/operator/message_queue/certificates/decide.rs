@@ -1,4 +1,4 @@
-//! What is to be made, from what is there and the time. Pure.
+//! Decides what to generate, based on the existing certificates and the time. Pure.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,34 +6,34 @@ use ferrymq_tls::{BACKDATED, Certificate, certificates};
 
 use super::{There, Wanted, there::Leaf};
 
-/// How long files take to reach every broker, with room: Kubernetes brings a changed Secret to its pods within about a
-/// minute and a half.
+/// How long files take to reach every broker, with a margin. Kubernetes propagates a changed Secret to its pods within
+/// about a minute and a half.
 pub(crate) const GRACE: Duration = Duration::from_secs(300);
 
-/// What is to be made of a pair.
+/// Which parts of a CA and certificate pair to generate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(crate) authority: Next,
     pub(crate) certificate: Next,
     /// Authorities that are trusted besides the one that signs, in the order in which they were found.
     pub(crate) also_trusted: Vec<Certificate>,
-    /// When something is made next, if nobody interferes; none where it is now.
+    /// When the next renewal is due, if nobody interferes. `None` if it is due now.
     pub(crate) renewal: Option<SystemTime>,
 }
 
-/// What becomes of one of the two.
+/// What happens to the CA or to the certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
     /// It stays.
     Keep,
-    /// It is made, for the first time or after it was lost.
+    /// Generate it, for the first time or after it was lost.
     Make,
-    /// It is made anew: why, as a part of a sentence.
+    /// Renew it. Holds the reason as a sentence fragment.
     Renew(&'static str),
 }
 
 impl Decision {
-    /// Whether something is made.
+    /// Whether anything is generated.
     pub(crate) fn makes(&self) -> bool {
         self.authority != Next::Keep || self.certificate != Next::Keep
     }
@@ -47,7 +47,7 @@ pub(crate) fn decide(there: &There, wanted: &Wanted, now: SystemTime) -> Decisio
         Some(current) if is_early(current, there.authority_written, now) => Next::Renew(EARLY),
         Some(_) => Next::Keep,
     };
-    // The one that signs from now on, where it is there already.
+    // The CA that signs from now on, if it already exists.
     let signs = current.filter(|_| authority == Next::Keep);
     let others = others(there, signs, now);
     let certificate = certificate(there, wanted, signs, &others, now);
@@ -77,7 +77,7 @@ fn certificate(
     }
     let signed = signs.filter(|signs| leaf.is_from(signs));
     if signed.is_none() {
-        // Nobody would take it.
+        // Nobody would accept the certificate.
         if !others.iter().any(|other| leaf.is_from(other)) {
             return Next::Renew("its authority is gone");
         }
@@ -96,16 +96,16 @@ fn certificate(
     Next::Keep
 }
 
-/// Why something is made anew that [`is_early`].
+/// The reason for renewing a certificate that [`is_early`].
 const EARLY: &str = "it is not good yet, as it was made by a clock that was ahead";
 
-/// Whether a certificate is not good yet, and nobody takes it. One that was written when it was good, by the API server's clock,
-/// is well: it is this machine's clock that is behind, and what it makes now would have expired.
+/// Whether a certificate is not valid yet, so that nobody accepts it. If it was valid when written, by the API server's
+/// clock, it is fine: then this machine's clock is behind, and a certificate generated now would already be expired.
 fn is_early(certificate: &Certificate, written: Option<SystemTime>, now: SystemTime) -> bool {
     now < certificate.not_before && written.is_none_or(|written| written < certificate.not_before)
 }
 
-/// Authorities that were trusted up to now and are good still, but for the one that signs.
+/// Returns the previously trusted CAs that are still valid, except the signing one.
 fn others(there: &There, signs: Option<&Certificate>, now: SystemTime) -> Vec<Certificate> {
     let before = there.authority.iter().map(|authority| authority.certificate.clone());
     let all = before.chain(certificates(&there.trusted).into_iter().map(|(certificate, _)| certificate));

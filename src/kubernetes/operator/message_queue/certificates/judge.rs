@@ -1,4 +1,4 @@
-//! What the condition says of certificates. Pure.
+//! Computes the status condition for certificates. Pure.
 
 use std::time::SystemTime;
 
@@ -19,7 +19,7 @@ pub(crate) struct Judged {
     pub(crate) valid: bool,
     pub(crate) reason: Reason,
     pub(crate) message: String,
-    /// It will not become well by itself.
+    /// The problem will not resolve itself.
     pub(crate) stalls: bool,
 }
 
@@ -68,14 +68,14 @@ pub(super) fn judge(
     Judged { valid: true, reason: Reason::CertificatesCurrent, message: sentences.join("; "), stalls: false }
 }
 
-/// Whether the spec asks for a certificate that somebody else makes, and that is not there or cannot be used.
+/// Whether the spec asks for an externally provided certificate that is missing or unusable.
 pub(super) fn is_given_unusable(cluster: &Cluster, observed: &Observed, now: SystemTime) -> bool {
     cluster.tls.as_ref().is_some_and(|tls| {
         !matches!(tls.source, CertificateSource::Generated(_)) && of_given(cluster, &tls.source, observed, now).is_err()
     })
 }
 
-/// The certificate that somebody else makes.
+/// Checks the externally provided certificate.
 fn of_given(
     cluster: &Cluster,
     source: &CertificateSource,
@@ -112,7 +112,7 @@ fn of_given(
     Ok(format!("{sentence} (it is not for {service}: clients must connect by one of its own names)"))
 }
 
-/// Whether it stalls is said with the Secret itself, which may be about to go.
+/// Whether this stalls the cluster is reported for the Secret itself, which may be about to be deleted.
 fn withheld(cluster: &Cluster, observed: &Observed, name: &str) -> Judged {
     let secret = not_controlled(cluster, observed, name);
     let advice = match secret.as_ref().and_then(controller) {
@@ -120,7 +120,7 @@ fn withheld(cluster: &Cluster, observed: &Observed, name: &str) -> Judged {
         Some(owner) if owner.kind == "MessageQueue" && owner.name == cluster.name => {
             "it is of an earlier MessageQueue of this name, and goes with that".to_owned()
         }
-        // Such as `orders`, whose brokers' Secrets have the names of those for the clients of `orders-internal`.
+        // For example `orders`, whose internal Secrets have the same names as the client Secrets of `orders-internal`.
         Some(owner) => {
             let way_out = if name == names::internal_authority(&cluster.name) {
                 "have that one do without this name, as docs/troubleshooting.md says for NameTaken"
@@ -156,7 +156,7 @@ fn not_issued(observed: &Observed, name: &str) -> Judged {
     Judged::wrong(Reason::CertificateNotIssued, !asked, message)
 }
 
-/// What brokers themselves say of their files.
+/// Returns a problem that a broker reports with its certificate files.
 fn of_brokers(cluster: &Cluster, observed: &Observed) -> Option<Judged> {
     observed.brokers.iter().find_map(|(ordinal, answer)| {
         let node = answer.as_ref().ok()?;
@@ -167,7 +167,7 @@ fn of_brokers(cluster: &Cluster, observed: &Observed) -> Option<Judged> {
     })
 }
 
-/// A time as people and programs read it: RFC 3339, to the second.
+/// Formats a time as RFC 3339, to the second.
 fn written(time: SystemTime) -> String {
     let seconds = time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());

@@ -1,4 +1,4 @@
-//! Makes what was decided: new keys, and certificates for them.
+//! Generates the keys and certificates that were decided on.
 
 use std::time::SystemTime;
 
@@ -11,16 +11,16 @@ use super::{
 };
 use crate::message_queue::dereference::Observed;
 
-/// An authority, a certificate of it, and all authorities that are trusted: what the Secrets hold.
+/// The content of the Secrets: a CA, a certificate issued by it, and all trusted CAs.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Pair {
     pub(crate) authority: Issued,
     pub(crate) certificate: Issued,
-    /// PEM; the one that signs first.
+    /// PEM, with the signing CA first.
     pub(crate) trusted: String,
 }
 
-/// All that the operator makes of a cluster.
+/// All certificates that the operator generates for a cluster.
 pub(crate) struct Made {
     pub(crate) internal: Option<Pair>,
     pub(crate) clients: Option<Pair>,

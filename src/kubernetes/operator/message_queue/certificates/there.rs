@@ -1,4 +1,4 @@
-//! What there is of an authority and a certificate, as it was read.
+//! The observed state of a CA and its certificate.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 
 use super::data;
 
-/// What there is of a pair. What cannot be used is not there.
+/// The existing parts of a pair. An unusable part counts as missing.
 #[derive(Default)]
 pub(crate) struct There {
     pub(crate) authority: Option<Authority>,
@@ -18,7 +18,7 @@ pub(crate) struct There {
     pub(crate) certificate: Option<Leaf>,
 }
 
-/// A certificate that there is.
+/// An existing certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Leaf {
     pub(crate) said: Certificate,
@@ -52,7 +52,7 @@ fn leaf(secret: &Secret) -> Option<Leaf> {
         key: pem.key.clone().into_bytes(),
         ..Files::default()
     };
-    // Whether it has expired is looked at where the time is known.
+    // Expiry is checked elsewhere, where the time is known.
     let said = Identity::check(&files, SystemTime::UNIX_EPOCH).ok()?.certificate;
     Some(Leaf { said, pem, written: written(secret) })
 }
