@@ -3,11 +3,11 @@
 use ferrymq_amqp::{
     Settings,
     codec::{
-        BasicAck, BasicCancel, BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method,
-        QueueDeclare, TxCommit, TxSelect,
+        BasicAck, BasicCancel, BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ChannelOpen,
+        ConnectionClose, Method, QueueDeclare, TxCommit, TxSelect,
     },
 };
-use ferrymq_core::Refusal;
+use ferrymq_core::{Memory, Refusal};
 use ferrymq_testkit::FakeBroker;
 
 use crate::client::Client;
@@ -177,4 +177,21 @@ async fn nothing_fails_because_a_blocked_client_closes_its_other_channel() {
     assert!(matches!(client.method(0).await, Method::ConnectionBlocked(_)));
     client.ask(1, ChannelClose::default()).await;
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_the_broker_has_no_memory_for_another_channel() {
+    let broker = FakeBroker::new();
+    let settings = Settings { memory_of_channels: Memory::new(2 * 10 * 2048), ..Settings::default() };
+    let mut client = Client::connected_with(&broker, settings, 1 << 20).await;
+    for channel in 1..=16 + 10 {
+        client.open(channel).await;
+    }
+    client.declare(1, "q").await;
+    client.publish(1, "q", b"m").await;
+    client.consume(1, "q", "c").await;
+    client.delivered(1).await;
+    client.send(27, ChannelOpen::default()).await;
+    assert_eq!(client.connection_closed().await.0, 530);
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((1, 0))));
 }
