@@ -4,7 +4,7 @@ use ferrymq_core::{Session, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    channel::{Channel, ChannelState},
+    channel::{Channel, ChannelState, Channels},
     codec::{ChannelClose, ChannelCloseOk, ChannelFlow, ChannelFlowOk, ChannelOpenOk},
     connection::Connection,
     counts::OpenChannel,
@@ -30,9 +30,11 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         (connection.channels.count() >= FEW).then(|| connection.peer.memory_of_channels.share(Work::Reading));
     if memory.as_mut().is_some_and(|memory| !memory.try_take(BYTES)) {
         let sentence = "no memory for more channels on this broker; close some, or give the brokers more memory";
-        return Err(Exception::new(Code::NotAllowed, sentence));
+        return Err(refuse(&mut connection.channels, sentence));
     }
-    connection.session.open_channel().map_err(|refusal| Exception::new(Code::NotAllowed, refusal.to_string()))?;
+    if let Err(refusal) = connection.session.open_channel() {
+        return Err(refuse(&mut connection.channels, &refusal.to_string()));
+    }
     let _counted = Some(OpenChannel::new(&connection.settings.counts));
     // If this open was queued behind a request, a close that arrived meanwhile found no channel to mark.
     let is_abandoned =
@@ -42,6 +44,13 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection.share_anew();
     connection.send(number, ChannelOpenOk::default());
     Ok(())
+}
+
+/// Returns the error that closes a connection which gets no further channel. Its deliveries do not count as failed: a
+/// worker reconnects and is refused again for as long as other connections use up the memory or its user's limit.
+fn refuse(channels: &mut Channels, sentence: &str) -> Exception {
+    channels.open().for_each(|channel| channel.unsettled.is_excused = true);
+    Exception::new(Code::NotAllowed, sentence)
 }
 
 /// `channel.flow`: a client may not use it to pause deliveries; it can use `basic.qos` instead.
