@@ -18,7 +18,13 @@ impl Session {
             self.have_exchange(&exchange).await?;
             outcome = self.change_binding(&binding, true).await;
         }
-        outcome.inspect(|()| self.promised.forget(&binding.source))
+        outcome?;
+        // A recreated exchange would silently lack this binding, whichever end it is.
+        self.promised.forget(&binding.source);
+        if let Destination::Exchange(name) = &binding.destination {
+            self.promised.forget(name);
+        }
+        Ok(())
     }
 
     /// Removes a binding. It is no error if the binding or one of its ends does not exist.

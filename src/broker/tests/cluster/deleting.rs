@@ -1,6 +1,6 @@
 //! Queues that go: what was confirmed never goes with them unasked, and what is published meanwhile finds its way.
 
-use ferrymq_core::{BindingDeclaration, ExchangeDeclaration, ExchangeKind};
+use ferrymq_core::{BindingDeclaration, ExchangeBinding, ExchangeDeclaration, ExchangeKind};
 
 use super::*;
 
@@ -351,6 +351,25 @@ async fn a_client_that_recovers_binds_to_the_exchange_that_it_declared_though_it
         after.session.unbind(to_events("mine")).await.unwrap();
         let bound = after.session.bind(to_events("mine")).await;
         assert!(matches!(bound, Err(Refusal::NotFound { .. })), "{bound:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_recovers_is_told_if_its_binding_between_exchanges_went_with_its_old_queue() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let (before, after) = (cluster.client(0).await, cluster.client(0).await);
+        before.declare_events().await;
+        before.session.declare_queue(alone("mine")).await.unwrap();
+        before.session.bind(to_events("mine")).await.unwrap();
+        after.declare_events().await;
+        let BindingDeclaration { source: destination, routing_key, arguments, .. } = to_events("mine");
+        let source = ExchangeName::new("amq.topic").unwrap();
+        after.session.bind_exchange(ExchangeBinding { source, destination, routing_key, arguments }).await.unwrap();
+        drop(before);
+        after.gets("mine").await;
+        assert!(matches!(after.session.bind(to_events("mine")).await, Err(Refusal::NotFound { .. })));
     })
     .await;
 }
