@@ -1,8 +1,9 @@
-//! The socket of a connection that was accepted: the system keeps little for it, and nothing once it has no place any more.
+//! The socket of an accepted connection. The kernel buffers little for it, and nothing once its permit is released.
 //!
-//! A socket that is only closed stays with the system for minutes, with all that its other end does not read. That is of the
-//! memory of the container, and nothing counts such sockets. So whoever serves a connection only has its socket [`Lent`], and
-//! whoever has its place ends it: [`Accepted::drain`] while the place is held, then [`Accepted::close`] in any case.
+//! After a plain close, the kernel keeps a socket for minutes, with all data that the client has not read. That uses
+//! the container's memory, and nothing counts such sockets. So the code that serves a connection only gets a [`Lent`]
+//! socket, and the holder of its permit ends it: [`Accepted::drain`] while it holds the permit, then always
+//! [`Accepted::close`].
 
 use std::{
     borrow::Borrow,
@@ -23,33 +24,35 @@ use tokio::{
     time::timeout,
 };
 
-/// Bytes that the system takes for a client and cannot send yet. What else the client does not read waits in the process, where
-/// it is bounded: the system would keep megabytes. A single connection is no slower for it.
+/// The limit on unsent bytes that the kernel buffers for a client. Further data waits in the process, where it is
+/// bounded; the kernel would buffer megabytes. The limit does not slow down a single connection.
 #[cfg(target_os = "linux")]
 const NOT_SENT: u32 = 128 * 1024;
 
-/// How long a client has to take what is left for it, when all was written.
+/// How long a client has to receive the remaining data after the last write.
 const DRAIN_LIMIT: Duration = Duration::from_secs(30);
 
-/// A connection, for whoever ends it. Where it is only dropped, as when the process stops, the system goes on sending.
+/// The handle that ends a connection. If it is only dropped, as when the process stops, the kernel keeps sending.
 #[derive(Debug)]
 pub struct Accepted(OwnedWriteHalf);
 
 impl Accepted {
-    /// Returns what ends this connection, and what it is served with. That sends what there is at once.
+    /// Returns a handle to end the connection and a handle to serve it. Writes are sent without delay.
     pub fn new(socket: TcpStream) -> (Self, Lent) {
-        // A system that does not know of these does without, and a socket that is broken says so when it is used.
+        // Errors are ignored: a system without these options does without them, and a broken socket fails when it is
+        // used.
         let _ = socket.set_nodelay(true);
         #[cfg(target_os = "linux")]
         let _ = SockRef::from(&socket).set_tcp_notsent_lowat(NOT_SENT);
-        // Either half leads to the whole socket; that for writing shuts it down when it is dropped.
+        // Either half gives access to the whole socket. Dropping the write half shuts it down.
         let (lent, kept) = socket.into_split();
         (Self(kept), Lent(lent))
     }
 
-    /// Waits until the other end has got what was written, for half a minute at most. Nothing may be written after that.
+    /// Waits up to 30 seconds until the client has received the written data. Nothing may be written afterwards.
     ///
-    /// Who still sends is not waited for, as a closed socket would not either: it would publish on to nobody, and not know.
+    /// Like a closed socket, this does not wait for a client that still sends: it would keep publishing, unaware that
+    /// nobody reads.
     pub async fn drain(&self) {
         if self.is_drained() {
             return;
@@ -61,12 +64,13 @@ impl Accepted {
                 () = self.until_it_sends() => {}
             }
         };
-        // However this ends, `close` looks at what is left. In a box: every idle connection would have room for it.
+        // Whatever the result, `close` checks for remaining data. Boxed, or every idle connection would reserve memory
+        // for this future.
         let _ = Box::pin(timeout(DRAIN_LIMIT, waited)).await;
     }
 
-    /// Ends the connection, after what was [`Lent`] is dropped: in the ordinary way where the other end has got what was
-    /// written, else with a reset, which throws that away.
+    /// Ends the connection; drop the [`Lent`] handle first. Closes normally if the client has received the written
+    /// data, and otherwise sends a reset, which discards the data.
     pub fn close(self) {
         if !self.is_drained() {
             let _ = SockRef::from(self.socket()).set_linger(Some(Duration::ZERO));
@@ -78,19 +82,19 @@ impl Accepted {
         self.0.as_ref()
     }
 
-    /// Returns when something has come that was not read, or the connection is broken.
+    /// Returns when there is unread input or the connection is broken.
     async fn until_it_sends(&self) {
         let mut first = [0];
         if matches!(self.socket().peek(&mut first).await, Ok(0)) {
-            // It has closed its half, and may read on.
+            // The client has closed its write half, and may still be reading.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Whether all was sent, and no more than some 3 KiB are not acknowledged; or the connection is broken.
+    /// Returns whether all data was sent and at most about 3 KiB are unacknowledged, or the connection is broken.
     ///
-    /// The system tells the number of bytes only to unsafe code. But with the least room that a socket can have, it is
-    /// writable just then, and that can be waited for too.
+    /// Asking the kernel for the byte count needs unsafe code. But a socket with the smallest possible send buffer is
+    /// writable in exactly this case, and that can also be awaited.
     fn is_drained(&self) -> bool {
         let socket = self.socket();
         #[cfg(target_os = "linux")]
@@ -98,17 +102,17 @@ impl Accepted {
             let _ = SockRef::from(socket).set_tcp_notsent_lowat(1);
             let _ = SockRef::from(socket).set_send_buffer_size(1);
         }
-        // The system is asked: the runtime only knows how it was.
+        // Poll the kernel, because the runtime's readiness may be stale.
         matches!(poll(&mut [PollFd::new(socket, PollFlags::OUT)], Some(&Timespec::default())), Ok(1))
     }
 }
 
-/// A connection, for whoever serves it. Neither to shut it down nor to drop it ends it: [`Accepted`] does.
+/// The handle that serves a connection. Shutting it down or dropping it does not end the connection; [`Accepted`] does.
 #[derive(Debug)]
 pub struct Lent(OwnedReadHalf);
 
 impl Lent {
-    /// The socket beneath.
+    /// Returns the underlying socket.
     pub fn socket(&self) -> &TcpStream {
         self.0.as_ref()
     }
@@ -162,7 +166,7 @@ impl AsyncWrite for Lent {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // Not yet: a socket that is shut down counts as writable, whatever it has left.
+        // Do not shut down yet: the socket would count as writable, however much data remains.
         Poll::Ready(Ok(()))
     }
 }

@@ -1,30 +1,29 @@
-//! Where a cluster's archive is, how it is with it, and backups.
+//! The location and status of a cluster's archive, and backups.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// An archive, in the file that a broker starts with.
+/// The settings of an archive in a broker's configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ArchiveConfiguration {
     /// The store or directory.
     pub destination: ArchiveDestination,
-    /// The folder that the cluster has there: `shop/orders/<uid>`.
+    /// The cluster's folder at the destination: `shop/orders/<uid>`.
     pub folder: String,
-    /// A directory with what nobody else is to know, in files: `access-key-id` and `secret-access-key` of S3,
-    /// `service-account.json` of Google, `access-key` of Azure, and `encryption-key` where objects are encrypted. What is not
-    /// there is what the machine or the pod has by itself; objects are not encrypted then.
+    /// A directory of secret files: `access-key-id` and `secret-access-key` for S3, `service-account.json` for Google,
+    /// `access-key` for Azure, and `encryption-key` if objects are encrypted. Missing credentials default to those of
+    /// the machine or pod. Without the key, objects are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secrets: Option<PathBuf>,
     /// Objects are encrypted: without a key nothing is written.
     #[serde(default)]
     pub encrypted: bool,
-    /// Most bytes of logs that are kept on the disk because they are not archived yet; a quarter of the disk where none is
-    /// given.
+    /// The maximum bytes of logs kept on disk because they are not archived yet. Defaults to a quarter of the disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most_held_bytes: Option<u64>,
-    /// Most bytes that a broker gives to the archive a second, before they are compressed.
+    /// The maximum bytes per second that a broker sends to the archive, before compression.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most_bytes_a_second: Option<u64>,
 }
@@ -33,22 +32,22 @@ pub struct ArchiveConfiguration {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum ArchiveDestination {
-    /// A directory that is there, such as one of a mounted volume.
+    /// An existing directory, for example on a mounted volume.
     Directory {
         /// The directory.
         path: PathBuf,
     },
-    /// A bucket of Amazon S3, or of a store that speaks as it does.
+    /// A bucket of Amazon S3 or a compatible store.
     S3 {
         /// The bucket.
         bucket: String,
         /// What the names of objects begin with; may be empty.
         #[serde(default)]
         prefix: String,
-        /// The URL of the store; Amazon's where there is none.
+        /// The URL of the store. Defaults to Amazon's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         endpoint: Option<String>,
-        /// The region; `us-east-1` where there is none.
+        /// The region. Defaults to `us-east-1`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         region: Option<String>,
     },
@@ -72,32 +71,33 @@ pub enum ArchiveDestination {
     },
 }
 
-/// How it is with what a node archives.
+/// The archiving status of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ArchiveView {
-    /// Why nothing is archived, as a sentence; none where all is well.
+    /// Why archiving fails, as a sentence; `None` if it works.
     pub problem: Option<String>,
-    /// Since when, in milliseconds since 1970.
+    /// When archiving began to fail, in milliseconds since 1970.
     pub failing_since: Option<u64>,
-    /// The destination took something since the node started.
+    /// The destination has accepted a write since the node started.
     pub reached: bool,
-    /// The destination ignores conditional writes, and writes over what is there. All is archived there all the same.
+    /// The destination ignores conditional writes and overwrites existing objects. Archiving continues anyway.
     #[serde(default)]
     pub writes_over: bool,
-    /// All that the shards which the node leads confirmed before this time is archived, in milliseconds since 1970.
+    /// For the shards that the node leads, everything confirmed before this time is archived. In milliseconds since
+    /// 1970.
     pub archived_until: Option<u64>,
-    /// How long the oldest entry waits that is not archived, in milliseconds, of the shards that the node leads.
+    /// How long the oldest unarchived entry of the shards that the node leads has waited, in milliseconds.
     pub lag_milliseconds: u64,
     /// Bytes that are kept on the disk because they are not archived.
     pub held_bytes: u64,
-    /// Gaps that came into the archive since the node started.
+    /// The number of new gaps in the archive since the node started.
     pub gaps: u64,
-    /// When the last one came, in milliseconds since 1970.
+    /// When the last gap occurred, in milliseconds since 1970.
     pub last_gap_at: Option<u64>,
 }
 
-/// `POST /admin/v1/backup`: a backup of the whole cluster is to be made, or one is asked for that is.
+/// `POST /admin/v1/backup`: starts a backup of the whole cluster, or asks for the status of an existing one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRequest {
@@ -108,26 +108,26 @@ pub struct BackupRequest {
     pub made_for: Option<String>,
 }
 
-/// `DELETE /admin/v1/backup`: a backup goes, and what no other backup needs. Success where it is not there.
+/// `DELETE /admin/v1/backup`: deletes a backup and the data that no other backup needs. Succeeds if it does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRemoval {
     /// Its name.
     pub name: String,
-    /// Only where it was made for this, or for nothing in particular: [`BackupRequest::made_for`]. Another one of that name
-    /// stays.
+    /// Deletes the backup only if its [`BackupRequest::made_for`] has this value or is unset. Any other backup of that
+    /// name stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<String>,
 }
 
-/// Where a backup is.
+/// The state of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupState {
     /// It is being made.
     Running,
     /// It is in the archive.
     Completed,
-    /// It was given up; whoever asks for it again begins it anew.
+    /// It was abandoned. Requesting it again starts it over.
     Failed,
 }
 
@@ -137,14 +137,14 @@ pub enum BackupState {
 pub struct BackupView {
     /// Its name.
     pub name: String,
-    /// What it was made for, as was said when it was asked for first.
+    /// What it was made for, as given in the first request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<String>,
-    /// Where it is.
+    /// Its state.
     pub state: BackupState,
     /// Shards that are done; the catalogue is one of them.
     pub shards_done: u32,
-    /// All of them.
+    /// The total number of shards.
     pub shards: u32,
     /// Bytes of it so far, before they are compressed.
     pub bytes: u64,
@@ -152,11 +152,12 @@ pub struct BackupView {
     pub began_at: u64,
     /// When it ended, in milliseconds since 1970.
     pub ended_at: Option<u64>,
-    /// Why it was given up, or what it is at, as a sentence.
+    /// Why it failed, or its current step, as a sentence.
     pub message: String,
 }
 
-/// As of when a new cluster is to have what another one had: of a backup, of a time, or else all that is archived.
+/// The point to which a new cluster is restored from another's archive: a backup, a time, or by default all that is
+/// archived.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreOrder {
@@ -166,24 +167,24 @@ pub struct RestoreOrder {
     /// Right before this time, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<u64>,
-    /// What is damaged or missing is left out, and listed.
+    /// Skips and lists damaged or missing data.
     #[serde(default)]
     pub allow_partial: bool,
 }
 
-/// How far a cluster is that begins with what another one had.
+/// The progress of a restore from another cluster's archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestorationView {
     /// The folder of the archive.
     pub folder: String,
-    /// What of it, in words.
+    /// A description of what is restored from that folder.
     pub what: String,
-    /// Shards that there are to restore.
+    /// The total number of shards to restore.
     pub shards: u32,
-    /// Those that are not there yet.
+    /// The number of shards that are not restored yet.
     pub left: u32,
-    /// Why some are not, or what is left out of them, a sentence each.
+    /// Why some shards are not restored yet, or what is left out of them, one sentence each.
     pub problems: Vec<String>,
     /// What was left out, a sentence each.
     pub missing: Vec<String>,

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 /// Declares the struct and its conversions. Each field has its name in resources, and a function that shows its value.
 macro_rules! attributes {
     ($($(#[$doc:meta])* $field:ident: $kind:ty = $name:literal by $show:expr,)*) => {
-        /// [`QueueAttributes`] as a JSON object, whose reader can pass over unknown fields. Each is none where it is not set.
+        /// [`QueueAttributes`] as a JSON object, so that a reader can ignore unknown fields. An unset attribute is
+        /// `None`.
         #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "camelCase")]
         pub struct Attributes {
@@ -37,15 +38,15 @@ macro_rules! attributes {
 }
 
 attributes! {
-    /// Whose defaults apply. Resources and policies do not set it.
+    /// The queue type, which selects the defaults. Resources and policies do not set it.
     queue_type: QueueType = "queueType" by QueueType::as_str,
     /// Milliseconds after which a message that waits expires.
     message_ttl: u64 = "messageTtl" by time,
     /// Milliseconds without use after which the queue is deleted.
     expires: u64 = "expires" by time,
-    /// The most messages that are ready.
+    /// The maximum number of ready messages.
     max_length: u64 = "maxLength" by plain,
-    /// The most bytes of their bodies.
+    /// The maximum total bytes of the bodies of ready messages.
     max_length_bytes: u64 = "maxLengthBytes" by plain,
     /// What a full queue does.
     overflow: Overflow = "overflow" by Overflow::as_str,
@@ -76,14 +77,14 @@ impl Attributes {
         *self == Self::default()
     }
 
-    /// Returns them as [`QueueInTopic`](crate::QueueInTopic) has them: none where nothing is set.
+    /// Returns the attributes in the form that [`QueueInTopic`](crate::QueueInTopic) uses: `None` if nothing is set.
     #[must_use]
     pub fn boxed(self) -> Option<Box<Self>> {
         (!self.is_empty()).then(|| Box::new(self))
     }
 }
 
-/// What is in force for a queue.
+/// The effective attributes and policies of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Effective {
@@ -101,7 +102,7 @@ pub struct Effective {
 }
 
 impl Effective {
-    /// Returns it as [`QueueView`](crate::QueueView) has it: none where it says nothing.
+    /// Returns the form that [`QueueView`](crate::QueueView) uses: `None` if nothing is set.
     #[must_use]
     pub fn boxed(self) -> Option<Box<Self>> {
         (self != Self::default()).then(|| Box::new(self))

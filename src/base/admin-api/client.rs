@@ -1,4 +1,4 @@
-//! What the operator, `dev` and `ctl` call with. Every call is bounded in time and in the size of its answer.
+//! The admin API client of the operator, `dev` and `ctl`. Every call has a timeout and a limit on the response size.
 
 mod virtual_hosts;
 
@@ -21,33 +21,33 @@ use crate::{
     TopicRemoval, TopicView, UserDeclaration, UserRemoval, UserTaken, UserView, ZoneOfNode, limits, routes,
 };
 
-/// The longest that a call may take, but [`Client::hand_over`]. A declaration is two calls.
+/// The timeout of a call other than [`Client::hand_over`]. A declaration takes two calls.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The longest that [`Client::hand_over`] may take: the node itself gives up after 20 seconds.
+/// The timeout of [`Client::hand_over`]. The node itself gives up after 20 seconds.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The longest that [`Client::recover`] may take: the node looks for all others, for 18 seconds where lookups are slow,
-/// and goes through its log.
+/// The timeout of [`Client::recover`]. The node looks for all its peers, which takes 18 seconds if lookups are slow,
+/// and scans its log.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why there is no client.
+/// Why a client cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The base URL is none.
+    /// The base URL is invalid.
     #[error("'{url}' is no address of an admin API; it should look like http://127.0.0.1:7500")]
     Address {
         /// What was given.
         url: String,
     },
-    /// The base URL begins with `https`, and it is not known whom to trust; or the other way round.
+    /// The base URL begins with `https` but no trusted authorities were given, or the other way round.
     #[error(
         "'{url}' is to be called by {scheme}; give https together with the authorities of the cluster, and only then"
     )]
     Scheme {
         /// What was given.
         url: String,
-        /// What was expected.
+        /// The expected scheme.
         scheme: &'static str,
     },
     /// The token cannot be put into a header.
@@ -55,18 +55,18 @@ pub enum ClientError {
     Token,
 }
 
-/// Why a call gave no answer.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The broker refused it.
     #[error(transparent)]
     Refused(#[from] AdminError),
-    /// Nobody answers there, or the connection broke.
+    /// The node is unreachable, or the connection broke.
     #[error("{base} cannot be reached")]
     Unreachable {
         /// Who was asked.
         base: String,
-        /// What went wrong on the way.
+        /// The transport error.
         #[source]
         source: hyper_util::client::legacy::Error,
     },
@@ -77,7 +77,7 @@ pub enum CallError {
         base: String,
         /// For what.
         route: &'static str,
-        /// How long it was waited for.
+        /// How long the client waited.
         timeout: Duration,
     },
     /// The answer has more bytes than the client reads.
@@ -87,7 +87,7 @@ pub enum CallError {
         base: String,
         /// For what.
         route: &'static str,
-        /// How many are read.
+        /// The limit in bytes.
         most: usize,
     },
     /// The answer stopped half-way.
@@ -100,7 +100,7 @@ pub enum CallError {
         /// What went wrong.
         reason: String,
     },
-    /// The answer is not what the admin API says.
+    /// The response is not a valid admin API response.
     #[error("{base} answered {route} with status {status} and something that is no answer of an admin API: {text}")]
     NotUnderstood {
         /// Who was asked.
@@ -109,22 +109,22 @@ pub enum CallError {
         route: &'static str,
         /// The answer's status.
         status: u16,
-        /// How its body begins.
+        /// The start of the response body.
         text: String,
     },
-    /// What was to be sent could not be written as JSON.
+    /// The request could not be serialized as JSON.
     #[error("the request for {route} cannot be written")]
     Unwritable {
-        /// What was to be asked for.
+        /// The route of the call.
         route: &'static str,
-        /// Why.
+        /// The cause.
         #[source]
         source: serde_json::Error,
     },
 }
 
 impl CallError {
-    /// The broker's refusal, where it is one.
+    /// Returns the broker's refusal, if this error is one.
     #[must_use]
     pub fn refusal(&self) -> Option<&AdminError> {
         match self {
@@ -153,7 +153,7 @@ impl Http {
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(trust.client.clone())
             .https_only()
-            // Pods are called by their addresses, and their certificate is for the cluster.
+            // Pods are called by address, but their certificate names the cluster.
             .with_server_name_resolver(FixedServerNameResolver::new(trust.name.clone()))
             .enable_http1()
             .wrap_connector(connector);
@@ -174,19 +174,19 @@ impl Http {
 pub struct InMemoryCall {
     /// The node's address.
     pub base: String,
-    /// What is to be done.
+    /// The HTTP method.
     pub method: Method,
-    /// With what.
+    /// The route.
     pub route: &'static str,
-    /// What is sent, as JSON.
+    /// The request body, as JSON.
     pub body: Bytes,
 }
 
-/// Status and body of an answer; none where the node is not reached.
+/// The status and body of a response; `None` if the node is unreachable.
 #[cfg(feature = "in-memory")]
 pub type InMemoryAnswer = std::pin::Pin<Box<dyn Future<Output = Option<(StatusCode, Bytes)>> + Send>>;
 
-/// Whoever answers calls within the process.
+/// A handler that answers calls within the process.
 #[cfg(feature = "in-memory")]
 pub type InMemory = std::sync::Arc<dyn Fn(InMemoryCall) -> InMemoryAnswer + Send + Sync>;
 
@@ -210,20 +210,20 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client of the node at `base` (`http://10.0.0.7:7500`). White space around the token is passed over.
+    /// Creates a client for the node at `base` (`http://10.0.0.7:7500`). Ignores white space around the token.
     ///
     /// # Errors
     ///
-    /// [`ClientError`] where the address or the token is none.
+    /// [`ClientError`] if the address or the token is invalid.
     pub fn new(base: &str, token: &str) -> Result<Self, ClientError> {
         Self::with(base, token, None)
     }
 
-    /// A client of the node at `base` (`https://10.0.0.7:7500`), which must show a certificate that is trusted.
+    /// Creates a client for the node at `base` (`https://10.0.0.7:7500`), which must present a trusted certificate.
     ///
     /// # Errors
     ///
-    /// [`ClientError`] where the address or the token is none.
+    /// [`ClientError`] if the address or the token is invalid.
     pub fn over_tls(base: &str, token: &str, trust: &Trust) -> Result<Self, ClientError> {
         Self::with(base, token, Some(trust))
     }
@@ -253,7 +253,7 @@ impl Client {
         })
     }
 
-    /// The same client, whose calls are answered within the process.
+    /// Makes `nodes` answer this client's calls within the process.
     #[cfg(feature = "in-memory")]
     #[must_use]
     pub fn answered_by(mut self, nodes: InMemory) -> Self {
@@ -261,14 +261,14 @@ impl Client {
         self
     }
 
-    /// The same client, with another limit on how long a call may take.
+    /// Sets the timeout of calls.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// The same client, which reads no large answers: for who calls the nodes of many clusters.
+    /// Makes the client reject large responses. Meant for callers that talk to the nodes of many clusters.
     #[must_use]
     pub fn wary(mut self) -> Self {
         self.is_wary = true;
@@ -279,7 +279,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`ClientError::Address`] where the address is none.
+    /// [`ClientError::Address`] if the address is invalid.
     pub fn at(&self, base: &str) -> Result<Self, ClientError> {
         let other = Self::with(base, "", self.trust.as_ref())?;
         Ok(Self { base: other.base, ..self.clone() })
@@ -301,7 +301,7 @@ impl Client {
         Ok(status.is_success())
     }
 
-    /// What the node says of itself.
+    /// Returns the node's own status.
     ///
     /// # Errors
     ///
@@ -310,11 +310,11 @@ impl Client {
         self.get(routes::NODE).await
     }
 
-    /// What the cluster looks like from the node.
+    /// Returns the cluster's status as the node sees it.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`NotFormed`](crate::Reason::NotFormed) where the node has no cluster.
+    /// [`CallError`]; refused as [`NotFormed`](crate::Reason::NotFormed) if the node has no cluster.
     pub async fn cluster(&self) -> Result<ClusterStatus, CallError> {
         self.get(routes::CLUSTER).await
     }
@@ -337,60 +337,61 @@ impl Client {
         self.get(routes::SAFE_TO_STOP).await
     }
 
-    /// Gives all that the node leads to others; what no other can lead now stays.
+    /// Transfers all of the node's leaderships to other nodes, except those that no other node can take now.
     ///
     /// # Errors
     ///
-    /// [`CallError`], also where the node has run out of time.
+    /// [`CallError`], also if the node runs out of time.
     pub async fn hand_over(&self) -> Result<(), CallError> {
         let timeout = self.timeout.max(HAND_OVER_TIMEOUT);
         let (status, body) = self.call(Method::POST, routes::HAND_OVER, Bytes::new(), timeout).await?;
         self.done(routes::HAND_OVER, status, &body)
     }
 
-    /// Empties a node of the cluster, or lets it have its share again; how far that is shows in [`Client::cluster`].
+    /// Starts or cancels draining a node of the cluster. [`Client::cluster`] shows the progress.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) where the others could not hold what it has.
+    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) if the other nodes could not hold its
+    /// replicas.
     pub async fn drain(&self, draining: &Draining) -> Result<(), CallError> {
         self.send(Method::PUT, routes::DRAINING, draining).await
     }
 
-    /// Says where a node of the cluster is.
+    /// Sets the zone of a node of the cluster.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) where there is no such node.
+    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) if there is no such node.
     pub async fn set_zone(&self, zone: &ZoneOfNode) -> Result<(), CallError> {
         self.send(Method::PUT, routes::ZONE, zone).await
     }
 
-    /// Takes a node that was emptied out of the cluster; success where it is not there.
+    /// Removes a drained node from the cluster. Succeeds if the node does not exist.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) where it still holds something.
+    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) if the node still holds replicas.
     pub async fn remove_node(&self, removal: &NodeRemoval) -> Result<(), CallError> {
         self.send(Method::DELETE, routes::NODES, removal).await
     }
 
-    /// Gives up a shard of which no majority can come back, and says what its queues go on with; a dry run changes nothing.
+    /// Gives up a shard that cannot regain a quorum, and reports what its queues keep. A dry run changes nothing.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) where a majority may come back.
+    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) if the shard may regain a quorum.
     pub async fn give_up_shard(&self, removal: &ShardRemoval) -> Result<ShardLoss, CallError> {
         let body = written(routes::SHARDS, removal)?;
         let (status, body) = self.call(Method::DELETE, routes::SHARDS, body, self.timeout).await?;
         self.read(routes::SHARDS, status, &body)
     }
 
-    /// Has a cluster that lost most of its volumes go on with what the node has, or says what that is.
+    /// Uses the node's data to recover a cluster that lost most of its volumes, or only describes that data.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) where another node is to be asked.
+    /// [`CallError`]; refused as [`WouldNotFit`](crate::Reason::WouldNotFit) if the request must go to another node.
     pub async fn recover(&self, request: &RecoveryRequest) -> Result<RecoveryView, CallError> {
         let body = written(routes::RECOVERY, request)?;
         let timeout = self.timeout.max(RECOVERY_TIMEOUT);
@@ -398,18 +399,18 @@ impl Client {
         self.read(routes::RECOVERY, status, &body)
     }
 
-    /// Makes a backup of the cluster, or says how far it is.
+    /// Starts a backup of the cluster, or returns its progress.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`Incompatible`](crate::Reason::Incompatible) where the node archives nothing.
+    /// [`CallError`]; refused as [`Incompatible`](crate::Reason::Incompatible) if the node does not archive.
     pub async fn back_up(&self, request: &BackupRequest) -> Result<BackupView, CallError> {
         let body = written(routes::BACKUP, request)?;
         let (status, body) = self.call(Method::POST, routes::BACKUP, body, self.timeout).await?;
         self.read(routes::BACKUP, status, &body)
     }
 
-    /// Removes a backup, and what no other needs; success where it is not there.
+    /// Removes a backup and the data that no other backup needs. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -418,7 +419,7 @@ impl Client {
         self.send(Method::DELETE, routes::BACKUP, removal).await
     }
 
-    /// Declares a topic, and gives it as it is then.
+    /// Declares a topic and returns its resulting state.
     ///
     /// # Errors
     ///
@@ -437,7 +438,7 @@ impl Client {
         self.get(routes::TOPICS).await
     }
 
-    /// Removes a topic; success where it is not there.
+    /// Removes a topic. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -446,18 +447,17 @@ impl Client {
         self.send(Method::DELETE, routes::TOPIC, removal).await
     }
 
-    /// Declares a user, and gives it as it is then.
+    /// Declares a user and returns its resulting state.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`Incompatible`](crate::Reason::Incompatible) where the cluster itself has a user of that
-    /// name.
+    /// [`CallError`]; refused as [`Incompatible`](crate::Reason::Incompatible) if the cluster's own user has that name.
     pub async fn declare_user(&self, user: &UserDeclaration) -> Result<UserView, CallError> {
         let (status, body) = self.declare(routes::USER, user).await?;
         self.read(routes::USER, status, &body)
     }
 
-    /// Removes a user; success where it is not there.
+    /// Removes a user. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -466,8 +466,8 @@ impl Client {
         self.send(Method::DELETE, routes::USER, removal).await
     }
 
-    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. A
-    /// broker that is too old to give a stamp answers with nothing.
+    /// Creates the user with full permissions, or changes its password. There is only one such user, so the previous
+    /// one is removed. Returns `None` if the broker is too old to return a stamp.
     ///
     /// # Errors
     ///

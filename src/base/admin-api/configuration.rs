@@ -1,5 +1,5 @@
-//! The file that a broker starts with (JSON). Nothing in it changes when the cluster is scaled, so that scaling restarts
-//! no broker.
+//! A broker's configuration file (JSON). Nothing in it changes when the cluster is scaled, so scaling restarts no
+//! broker.
 
 use std::path::PathBuf;
 
@@ -15,37 +15,37 @@ pub struct Configuration {
     pub cluster: String,
     /// Where the node keeps its data.
     pub data_directory: PathBuf,
-    /// Link address of the node with an ordinal, `{ordinal}` in its place: `orders-{ordinal}.orders-nodes.shop.svc:7400`.
+    /// The address of a peer, with `{ordinal}` as a placeholder: `orders-{ordinal}.orders-nodes.shop.svc:7400`.
     pub peer_address: String,
-    /// Where the node listens for links of other nodes, `[::]:7400`; `{ordinal}` is replaced here too. `[::]` is every address
-    /// of the machine, of IPv4 as well.
+    /// Where the node listens for peers, `[::]:7400`; `{ordinal}` is replaced here too. `[::]` means every address of
+    /// the machine, including IPv4.
     pub link_listen: String,
     /// Where it listens for the admin API, `[::]:7500`.
     pub admin_listen: String,
-    /// Where it serves its metrics, `[::]:9419`, to whoever asks; nowhere where there is none.
+    /// Where it serves metrics, without authentication: `[::]:9419`. `None` disables this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics_listen: Option<String>,
-    /// File with the token that admin calls and links must show; both sides trim white space.
+    /// The file with the token that admin calls and peers must present. Both sides trim white space.
     pub token_file: PathBuf,
     /// Where it listens for clients.
     pub listeners: Vec<Listener>,
-    /// TLS of links between brokers and of the admin API; plain connections where there is none.
+    /// TLS for connections between brokers and for the admin API. `None` means plain connections.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub internal_tls: Option<InternalTls>,
-    /// Most bytes of memory that messages may take before publishers wait; a share of what the machine
-    /// or its container has, where none is given.
+    /// The bytes of memory that messages may use before publishers get backpressure. Defaults to a share of the memory
+    /// of the machine or container.
     #[serde(default)]
     pub memory_high_water_bytes: Option<u64>,
-    /// Where the cluster is archived; nowhere where there is none.
+    /// The cluster's archive. `None` disables archiving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveConfiguration>,
-    /// The archive of the cluster whose messages this one begins with.
+    /// The archive of another cluster, from which this one is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<ArchiveConfiguration>,
 }
 
 impl Configuration {
-    /// Whether the brokers that this leads to are those of a Kubernetes namespace.
+    /// Returns whether the peer address points to brokers in the Kubernetes namespace `namespace`.
     #[must_use]
     pub fn is_of_namespace(&self, namespace: &str) -> bool {
         self.peer_address.contains(&format!(".{namespace}.svc:"))
@@ -58,7 +58,7 @@ impl Configuration {
 pub struct Listener {
     /// Its name.
     pub name: String,
-    /// What is spoken there.
+    /// Its protocol.
     pub protocol: Protocol,
     /// Address and port: `[::]:5672`.
     pub address: String,

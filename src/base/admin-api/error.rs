@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[error("{message}")]
 #[serde(rename_all = "camelCase")]
 pub struct AdminError {
-    /// For programs.
+    /// The machine-readable reason.
     pub reason: Reason,
     /// For people: what is wrong, where, and what to do.
     pub message: String,
@@ -27,30 +27,30 @@ pub enum Reason {
     NotFormed,
     /// The node, or a member that was named, belongs to another cluster already. HTTP 409.
     AlreadyFormed,
-    /// A member that was named is not who it is said to be, or not reachable. HTTP 409.
+    /// A named member has a different identity than stated, or is unreachable. HTTP 409.
     MemberMismatch,
-    /// What was sent makes no sense. HTTP 400.
+    /// The request is invalid. HTTP 400.
     Invalid,
-    /// No token, or another one. HTTP 401.
+    /// The token is missing or wrong. HTTP 401.
     Unauthorized,
-    /// It is not there. HTTP 404.
+    /// The object does not exist. HTTP 404.
     NotFound,
-    /// Another owner has it. HTTP 409.
+    /// The object has another owner. HTTP 409.
     Owned,
-    /// It is there already, and is not what was declared. HTTP 409.
+    /// The object already exists and differs from the declaration. HTTP 409.
     Incompatible,
     /// It has messages. HTTP 409.
     NotEmpty,
     /// Queues would lose mirrors. HTTP 409.
     WouldNotFit,
-    /// What the cluster is to begin with cannot be read from the archive. HTTP 409.
+    /// The data to restore cannot be read from the archive. HTTP 409.
     NotRestored,
-    /// Not now: no leader or no majority. HTTP 503.
+    /// There is currently no leader or no quorum. HTTP 503.
     Unavailable,
 }
 
 impl Reason {
-    /// The status of an HTTP answer that says this.
+    /// Returns the HTTP status for this reason.
     #[must_use]
     pub const fn http_status(self) -> u16 {
         match self {

@@ -1,41 +1,42 @@
-//! How a cluster is formed: once, by whoever keeps the record of it (the operator in the MessageQueue's status, `dev` in
-//! its data directory), by `POST /admin/v1/form` to one of the members.
+//! A cluster is formed once, by `POST /admin/v1/form` to one of its members. The caller keeps the record of that: the
+//! operator in the MessageQueue's status, `dev` in its data directory.
 
 use serde::{Deserialize, Serialize};
 
 use crate::RestoreOrder;
 
-/// A cluster to be formed. Sent again it is answered as before; another one is refused with
+/// A request to form a cluster. Repeating it returns the same answer; a different one is refused with
 /// [`Reason::AlreadyFormed`](crate::Reason::AlreadyFormed).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Formation {
     /// The new cluster's id: a UUID, recorded before this is sent.
     pub cluster_id: String,
-    /// Its first nodes; each must be reachable and unformed, and be who it is said to be.
+    /// Its initial nodes. Each must be reachable and unformed, and have the stated identity.
     pub members: Vec<Member>,
-    /// Mirrors of a queue that asks for no number.
+    /// The default number of mirrors of a queue.
     pub default_mirrors: u8,
     /// Its first users; each may do everything.
     pub users: Vec<NewUser>,
-    /// What it begins with, where that is what another cluster had: `restoreFrom` of the brokers' configuration says which.
+    /// What to restore from another cluster's archive, if anything. `restoreFrom` in the brokers' configuration names
+    /// the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreOrder>,
 }
 
-/// A first node.
+/// An initial node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its place in the StatefulSet.
+    /// Its ordinal in the StatefulSet.
     pub ordinal: u32,
-    /// Its identity, as its `NodeStatus` says it.
+    /// Its identity, as reported in its `NodeStatus`.
     pub uuid: String,
-    /// Its zone, where it has one.
+    /// Its zone, if it has one.
     pub zone: Option<String>,
 }
 
-/// A user that may do everything: one to be made, or (`PUT /admin/v1/users`) the one that there is from now on.
+/// A user with full permissions: one to create, or (`PUT /admin/v1/users`) the one that replaces the current one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NewUser {

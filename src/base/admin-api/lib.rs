@@ -1,4 +1,4 @@
-//! What the operator, `dev` and `ctl` say to a broker, and what it answers.
+//! The requests that the operator, `dev` and `ctl` send to a broker, and its responses.
 //!
 //! ```text
 //!   operator, dev, ctl --Client--> HTTP --> management --AdminPort--> server, broker
@@ -25,7 +25,7 @@
 //! | `lists.rs` | pagination of the lists of topics and users |
 //! | `limits.rs` | the client's limits on waiting time and response size |
 //!
-//! All types are the JSON of `/admin/v1/…`; fields are only ever added, and a reader passes over fields unknown to it.
+//! All types are the JSON of `/admin/v1/…`. Fields are only ever added, and readers ignore unknown fields.
 
 mod accepted;
 mod archive;

@@ -1,4 +1,5 @@
-//! What a node may cost who calls those of many clusters, and cannot know what runs there.
+//! Limits on the time and memory that a node can cost a caller that talks to many clusters and cannot know what runs
+//! there.
 
 use std::{cell::Cell, time::Duration};
 
@@ -7,17 +8,17 @@ use tokio::time::Instant;
 use crate::routes;
 
 tokio::task_local! {
-    /// How long the work that is under way may still wait for nodes.
+    /// How much longer the current work may wait for nodes.
     static LEFT: Cell<Duration>;
 }
 
-/// Does some work whose calls together wait no longer than this; calls at the same time count once. From then on each of them
-/// times out at once. The work itself is not broken off, and what else it waits for does not count.
+/// Runs `work` and lets its calls wait at most `patience` in total; concurrent calls count once. After that, every call
+/// times out at once. `work` itself is not cancelled, and its other waits do not count.
 pub fn with_patience<F: Future>(patience: Duration, work: F) -> impl Future<Output = F::Output> {
     LEFT.scope(Cell::new(patience), work)
 }
 
-/// The time that a call takes, which is taken off the patience of its work when this is dropped.
+/// Times a call. When dropped, it subtracts the elapsed time from the time budget of the current work.
 pub(crate) struct Waiting {
     began: Instant,
     left: Duration,
@@ -28,7 +29,7 @@ impl Waiting {
         Self { began: Instant::now(), left: LEFT.try_with(Cell::get).unwrap_or(Duration::MAX) }
     }
 
-    /// The longest that it may take.
+    /// Returns how long the call may take.
     pub(crate) fn longest(&self) -> Duration {
         self.left
     }
@@ -42,18 +43,18 @@ impl Drop for Waiting {
     }
 }
 
-/// The most bytes of an answer that are read.
+/// Returns the size limit of a response, in bytes.
 pub(crate) fn most_bytes(route: &str, is_wary: bool) -> usize {
     match route {
         _ if !is_wary => 64 << 20,
-        // All nodes of a cluster are asked this at once.
+        // This route is called on all nodes of a cluster concurrently.
         routes::NODE => 256 << 10,
-        // The largest topic that Kubernetes can hold fits, and the largest user does.
+        // Enough for the largest topic or user that Kubernetes can store.
         _ => 4 << 20,
     }
 }
 
-/// The most bytes that all parts of a list of users may take in memory. 32 MiB are some fifty thousand users.
+/// Returns the memory limit, in bytes, for all pages of a user list. 32 MiB hold about 50,000 users.
 pub(crate) fn most_of_users(is_wary: bool) -> usize {
     if is_wary { 32 << 20 } else { 256 << 20 }
 }

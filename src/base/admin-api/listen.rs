@@ -11,12 +11,12 @@ use tokio::net::TcpListener;
 /// Connections that may wait to be accepted.
 const WAITING: i32 = 1_024;
 
-/// Listens at an address and port. `[::]` is every address of the machine, of IPv4 and IPv6, as far as it has them: nobody
-/// needs to know beforehand which of the two a network speaks.
+/// Listens on `address`. `[::]` means all IPv4 and IPv6 addresses that the machine has, so nobody needs to know in
+/// advance which of the two a network uses.
 ///
 /// # Errors
 ///
-/// Where the port is taken, or the address is not this machine's.
+/// Fails if the port is in use or the address is not this machine's.
 pub async fn listen(address: &str) -> io::Result<TcpListener> {
     let everywhere = address.parse().ok().filter(|at: &SocketAddr| at.is_ipv6() && at.ip().is_unspecified());
     let Some(everywhere) = everywhere else { return TcpListener::bind(address).await };
@@ -32,7 +32,7 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
 fn by_both(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
     socket.set_only_v6(false)?;
-    // A broker that starts again listens at once, though connections of the last one are not forgotten yet.
+    // Lets a restarted broker listen at once, although connections of the previous process still linger.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

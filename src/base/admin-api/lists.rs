@@ -1,4 +1,4 @@
-//! Lists that come in parts, so that no answer is large: that of topics, and that of users.
+//! The lists of topics and users, paginated to keep responses small.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -10,13 +10,13 @@ use crate::{
     UsersAfter, client::written, limits, routes,
 };
 
-/// Topics or users in one part of a list, at most.
+/// The maximum number of topics or users in a page.
 const PART: usize = 256;
 
 /// The longest that [`Client::topics_after`] waits for an answer: the node itself answers after 5 seconds.
 const TOPICS_AFTER_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// What asks for a part of a list.
+/// A request for one page of a list.
 trait Question: Serialize {
     type Part: DeserializeOwned;
 
@@ -24,7 +24,7 @@ trait Question: Serialize {
 
     fn set_limit(&mut self, limit: Option<NonZeroUsize>);
 
-    /// Whether more is to come after this part, and it ends no later than the one before it.
+    /// Returns whether `part` announces more pages but ends no later than the previous page.
     fn is_stuck_at(&self, part: &Self::Part) -> bool;
 }
 
@@ -57,8 +57,8 @@ impl Question for UsersAfter {
 }
 
 impl Client {
-    /// The part of the topics after this one, as soon as all of them are of another version than the known one, and after at
-    /// most five seconds. A node of an earlier build gives all of them.
+    /// Returns the page of topics that follows `after`. Waits up to five seconds for the version of the whole list to
+    /// differ from `version`. A node of an earlier build returns all topics.
     ///
     /// # Errors
     ///
@@ -67,11 +67,11 @@ impl Client {
         self.part(TopicsAfter { version, after, limit: None }, TOPICS_AFTER_TIMEOUT).await
     }
 
-    /// All users, asked for in parts; a node of an earlier build gives them in one answer.
+    /// Returns all users, fetched page by page. A node of an earlier build returns them in one response.
     ///
     /// # Errors
     ///
-    /// [`CallError`]; [`TooLarge`](CallError::TooLarge) also where all parts together are more than is kept.
+    /// [`CallError`]; [`TooLarge`](CallError::TooLarge) also if the pages together exceed the memory limit.
     pub async fn users(&self) -> Result<Vec<UserView>, CallError> {
         let most = limits::most_of_users(self.is_wary);
         let (mut users, mut bytes, mut after) = (Vec::new(), 0_usize, None);
@@ -93,7 +93,7 @@ impl Client {
         self.get(routes::USERS).await
     }
 
-    /// Asks for a part; for a smaller one where it is too large for one answer.
+    /// Requests a page, and retries with a smaller one if the response is too large.
     async fn part<Q: Question>(&self, mut question: Q, timeout: Duration) -> Result<Q::Part, CallError> {
         let mut limit = PART;
         let (status, body) = loop {

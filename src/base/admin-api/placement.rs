@@ -1,30 +1,31 @@
-//! Where a node is; emptying it, and taking it out of its cluster; giving up what it took with it, and what most took.
+//! Requests to set a node's zone, drain and remove a node, give up a lost shard, and recover from the loss of most
+//! nodes.
 
 use serde::{Deserialize, Serialize};
 
-/// `PUT /admin/v1/draining`, asked of any node that serves: another node is to be emptied, or to have its share again.
+/// `PUT /admin/v1/draining`, sent to any serving node: starts or cancels draining another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Draining {
     /// Its place in the StatefulSet.
     pub ordinal: u32,
-    /// Whether it is to be emptied.
+    /// Whether to drain it.
     pub draining: bool,
 }
 
-/// `PUT /admin/v1/zone`, asked of any node that serves: where another node is. What is to survive the loss of a zone is kept
-/// in several: shards that are in fewer than they could be are moved.
+/// `PUT /admin/v1/zone`, sent to any serving node: sets another node's zone. Data must be in several zones to survive
+/// the loss of one, so shards that span fewer zones than they could are moved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ZoneOfNode {
     /// Its place in the StatefulSet.
     pub ordinal: u32,
-    /// What may be lost together with it: a zone, a rack, a room.
+    /// Its failure domain: a zone, a rack, a room.
     pub zone: String,
 }
 
-/// `DELETE /admin/v1/nodes`, asked of any node that serves: another node, which was emptied, is none any more. It must be
-/// stopped then, and never be started again with the data that it has.
+/// `DELETE /admin/v1/nodes`, sent to any serving node: removes another, drained node from the cluster. That node must
+/// then be stopped, and never be restarted with its data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeRemoval {
@@ -32,18 +33,18 @@ pub struct NodeRemoval {
     pub ordinal: u32,
 }
 
-/// `DELETE /admin/v1/shards`, asked of any node that serves: a shard of which no majority can come back, as the volumes of too
-/// many of its mirrors are gone, is given up. Its queues go on with what is left of it.
+/// `DELETE /admin/v1/shards`, sent to any serving node: gives up a shard that cannot regain a quorum because too many
+/// of its mirrors lost their volumes. Its queues continue with the remaining data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardRemoval {
     /// Its number, as in [`ShardView`](crate::ShardView).
     pub shard: u32,
-    /// Only says what would become of its queues.
+    /// Only reports what would happen to its queues.
     #[serde(default)]
     pub dry_run: bool,
-    /// The [fingerprint](ShardLoss::fingerprint) of a dry run: it is refused where something else is left by now. An earlier build
-    /// passes over it.
+    /// The [fingerprint](ShardLoss::fingerprint) from a dry run. The request is refused if the remaining data has
+    /// changed since. An earlier build ignores this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
 }
@@ -52,30 +53,30 @@ pub struct ShardRemoval {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ShardLoss {
-    /// For people: which queues, what they go on with, and what may be missing.
+    /// For people: which queues are affected, what they keep, and what may be missing.
     pub message: String,
-    /// Stands for what they go on with. An earlier build does not say it.
+    /// Identifies the data that the queues keep. An earlier build does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
 }
 
-/// `POST /admin/v1/recovery`, asked of a node that has its data where most others lost theirs at one time: the cluster goes on with
-/// what this one has. The node is started again for that.
+/// `POST /admin/v1/recovery`, sent to a node that still has its data after most others lost theirs at once. The node
+/// restarts, and the cluster continues with its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryRequest {
-    /// Does it; else it is only said what the cluster would go on with.
+    /// Performs the recovery. If `false`, only reports what the cluster would keep.
     #[serde(default)]
     pub yes: bool,
 }
 
-/// What a cluster goes on with that lost most of its volumes at one time.
+/// What a cluster keeps after losing most of its volumes at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryView {
     /// For people: its queues.
     pub queues: String,
-    /// When the last change was made that the node has, in milliseconds since 1970, where that can be told.
+    /// The time of the latest change that the node has, in milliseconds since 1970, if known.
     pub newest: Option<u64>,
     /// For people: what may be missing, a sentence each.
     pub missing: Vec<String>,

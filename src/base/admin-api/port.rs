@@ -1,4 +1,4 @@
-//! What `management` serves by HTTP, and a node answers.
+//! The interface that a node implements and `management` serves over HTTP.
 
 use std::future::Future;
 
@@ -12,13 +12,13 @@ use crate::{
 
 /// A node, as the admin API sees it. Cheap to clone. Every call is bounded in time.
 pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
-    /// What this node says of itself. Never refused.
+    /// Returns this node's own status. Never refused.
     fn node(&self) -> NodeStatus;
 
     /// Whether it serves clients (`GET /readyz`).
     fn ready(&self) -> bool;
 
-    /// What its cluster looks like from here.
+    /// Returns the cluster's status as this node sees it.
     fn cluster(&self) -> impl Future<Output = Result<ClusterStatus, AdminError>> + Send;
 
     /// Forms the cluster.
@@ -27,32 +27,34 @@ pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
     /// Whether this node may stop now.
     fn safe_to_stop(&self) -> impl Future<Output = Result<Safety, AdminError>> + Send;
 
-    /// Gives all that this node leads to others; until it is started again, it gets only what a leader cannot keep. What no
-    /// other can lead now stays here. Returns when done; after 20 seconds it fails as unavailable, and can be asked again.
+    /// Transfers this node's leaderships to other nodes, except those that no other node can take now. Until it
+    /// restarts, the node only takes a leadership that the leader cannot keep. Returns when done. Fails as unavailable
+    /// after 20 seconds, and can be retried.
     fn hand_over(&self) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Empties a node, or lets it have its share again; returns when that is decided.
+    /// Starts or cancels draining a node. Returns once the decision is committed.
     fn drain(&self, draining: Draining) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Notes where a node is, and has shards spread by that; returns when that is decided.
+    /// Records a node's zone, so that shards are spread accordingly. Returns once the decision is committed.
     fn set_zone(&self, zone: ZoneOfNode) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Takes a node that was emptied out of the cluster; success where it is not there.
+    /// Removes a drained node from the cluster. Succeeds if the node does not exist.
     fn remove_node(&self, removal: NodeRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Gives up a shard of which no majority can come back, or says what its queues would go on with.
+    /// Gives up a shard that cannot regain a quorum, or reports what its queues would keep.
     fn give_up_shard(&self, removal: ShardRemoval) -> impl Future<Output = Result<ShardLoss, AdminError>> + Send;
 
-    /// Has a cluster that lost most of its volumes go on with what this node has, or says what that is.
+    /// Uses this node's data to recover a cluster that lost most of its volumes, or only describes that data.
     fn recover(&self, request: RecoveryRequest) -> impl Future<Output = Result<RecoveryView, AdminError>> + Send;
 
-    /// Makes a backup, or says how far it is.
+    /// Starts a backup, or returns its progress.
     fn back_up(&self, request: BackupRequest) -> impl Future<Output = Result<BackupView, AdminError>> + Send;
 
-    /// Removes a backup, and what no other needs; success where it is not there.
+    /// Removes a backup and the data that no other backup needs. Succeeds if it does not exist.
     fn remove_backup(&self, removal: BackupRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// How far the catalogue is; refused by a node without a majority. Declarations name that as [`seen`](crate::AsSeen::seen).
+    /// Returns the catalogue's log position, which declarations pass as [`seen`](crate::AsSeen::seen). A node without a
+    /// quorum refuses.
     fn catalogue(&self) -> impl Future<Output = Result<CatalogueView, AdminError>> + Send;
 
     /// Declares a topic.
@@ -62,14 +64,14 @@ pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
         seen: Option<u64>,
     ) -> impl Future<Output = Result<TopicView, AdminError>> + Send;
 
-    /// All topics, with every change that was answered before; refused by a node without a majority.
+    /// Returns all topics. The read is linearizable, so a node without a quorum refuses.
     fn topics(&self) -> impl Future<Output = Result<TopicList, AdminError>> + Send;
 
-    /// A part of the topics, as soon as all of them are of another version; after five seconds at most. Refused as
-    /// [`AdminPort::topics`] is.
+    /// Returns a page of topics, after waiting up to five seconds for a new version of the whole list. Refused in the
+    /// same cases as [`AdminPort::topics`].
     fn topics_after(&self, after: TopicsAfter) -> impl Future<Output = Result<TopicList, AdminError>> + Send;
 
-    /// Removes a topic; success where it is not there.
+    /// Removes a topic. Succeeds if it does not exist.
     fn remove_topic(&self, removal: TopicRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Declares a user.
@@ -79,20 +81,21 @@ pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
         seen: Option<u64>,
     ) -> impl Future<Output = Result<UserView, AdminError>> + Send;
 
-    /// A part of the users, or all of them, with every change that was answered before; refused by a node without a majority.
+    /// Returns a page of users, or all of them. The read is linearizable, so a node without a quorum refuses.
     fn users_after(&self, after: UsersAfter) -> impl Future<Output = Result<UserList, AdminError>> + Send;
 
-    /// Removes a user; success where it is not there.
+    /// Removes a user. Succeeds if it does not exist.
     fn remove_user(&self, removal: UserRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. The name of
-    /// a declared user is refused with [`Reason::Owned`](crate::Reason::Owned), and nothing changes.
+    /// Creates the user with full permissions, or changes its password. There is only one such user, so the previous
+    /// one is removed. The name of a declared user is refused with [`Reason::Owned`](crate::Reason::Owned), and nothing
+    /// changes.
     fn put_user(&self, user: NewUser, seen: Option<u64>) -> impl Future<Output = Result<UserTaken, AdminError>> + Send;
 }
 
 /// The part of [`AdminPort`] for virtual hosts and policies. A node without a majority refuses every call.
 pub trait VirtualHostPort {
-    /// Returns all virtual hosts and their policies, with every change that was answered before.
+    /// Returns all virtual hosts and their policies. The read is linearizable.
     fn virtual_hosts(&self) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send;
 
     /// Replaces the managed settings and policies, and returns all virtual hosts as they are then.
@@ -105,13 +108,13 @@ pub trait VirtualHostPort {
     /// Creates a virtual host, or replaces its settings.
     fn put_virtual_host(&self, host: VirtualHost) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Deletes a virtual host with all that is in it; succeeds where it does not exist.
+    /// Deletes a virtual host with everything in it. Succeeds if it does not exist.
     fn remove_virtual_host(&self, removal: VirtualHostRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Creates or replaces a policy.
     fn put_policy(&self, policy: PolicyDeclaration) -> impl Future<Output = Result<(), AdminError>> + Send;
 
-    /// Deletes a policy; succeeds where it does not exist.
+    /// Deletes a policy. Succeeds if it does not exist.
     fn remove_policy(&self, removal: PolicyRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Returns a queue with its effective attributes and its policies.

@@ -1,8 +1,7 @@
-//! Where each call is served. All but the probes want `Authorization: Bearer <token>`.
+//! The routes of the admin API. All but the probes require `Authorization: Bearer <token>`.
 //!
-//! Every answer that is a success and has something to say is JSON with status 200; one that has nothing to say is 204.
-//! Every other answer is an [`AdminError`](crate::AdminError) as JSON, with the status that
-//! [`Reason::http_status`](crate::Reason::http_status) names.
+//! A successful response is JSON with status 200, or 204 if it has no content. Every other response is an
+//! [`AdminError`](crate::AdminError) as JSON, with the status from [`Reason::http_status`](crate::Reason::http_status).
 
 /// `GET`, no token: the process runs. 200 with `ok`.
 pub const LIVEZ: &str = "/livez";
@@ -22,7 +21,7 @@ pub const FORM: &str = "/admin/v1/form";
 /// `GET`: [`Safety`](crate::Safety).
 pub const SAFE_TO_STOP: &str = "/admin/v1/safe-to-stop";
 
-/// `POST`, without a body: 204 when done, or 503 where it is not after 20 seconds.
+/// `POST`, without a body: 204 when done, or 503 if not done after 20 seconds.
 pub const HAND_OVER: &str = "/admin/v1/hand-over";
 
 /// `PUT` a [`Draining`](crate::Draining): 204, as soon as it is decided.
@@ -44,7 +43,7 @@ pub const RECOVERY: &str = "/admin/v1/recovery";
 /// [`BackupRemoval`](crate::BackupRemoval) as its body: 204.
 pub const BACKUP: &str = "/admin/v1/backup";
 
-/// `GET`: [`CatalogueView`](crate::CatalogueView). What is `PUT` at the routes of topics and users may name it: see
+/// `GET`: [`CatalogueView`](crate::CatalogueView). A `PUT` to the topic and user routes may include it: see
 /// [`AsSeen`](crate::AsSeen).
 pub const CATALOGUE: &str = "/admin/v1/catalogue";
 
@@ -55,8 +54,8 @@ pub const TOPIC: &str = "/admin/v1/topic";
 /// `GET`: [`TopicList`](crate::TopicList).
 pub const TOPICS: &str = "/admin/v1/topics";
 
-/// `POST` a [`TopicsAfter`](crate::TopicsAfter): a part of a [`TopicList`](crate::TopicList), as soon as there is another
-/// version, and after at most five seconds.
+/// `POST` a [`TopicsAfter`](crate::TopicsAfter): a page of a [`TopicList`](crate::TopicList), after waiting up to five
+/// seconds for a new version.
 pub const TOPICS_AFTER: &str = "/admin/v1/topics/after";
 
 /// `PUT` a [`UserDeclaration`](crate::UserDeclaration): [`UserView`](crate::UserView). `DELETE` with a

@@ -1,4 +1,5 @@
-//! How a declaration says when it was sent, so that it undoes no later one: docs/decisions/0051-declarations-that-come-late.md.
+//! A declaration carries the catalogue position at which it was sent, so that it cannot undo a later one:
+//! docs/decisions/0051-declarations-that-come-late.md.
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
@@ -6,30 +7,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CallError, Client, Reason, client::written, routes};
 
-/// `GET /admin/v1/catalogue`: how far the catalogue is.
+/// `GET /admin/v1/catalogue`: the catalogue's log position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CatalogueView {
-    /// No change lies behind this entry that was answered before the call.
+    /// Every change that was confirmed before the call is at or before this entry.
     pub entry: u64,
 }
 
-/// The declaration of a topic or a user as it is sent: its own fields, and one more.
+/// The wire form of a topic or user declaration: its own fields, plus `seen`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AsSeen<T> {
     /// What is declared.
     #[serde(flatten)]
     pub declaration: T,
-    /// The [entry](CatalogueView::entry) that its sender was told just before. Where the same topic or user was declared or removed
-    /// behind that, it is refused with [`Reason::Unavailable`]. None: it counts whenever it comes.
+    /// The [entry](CatalogueView::entry) that the sender read just before. If the same topic or user was declared or
+    /// removed after that entry, the declaration is refused with [`Reason::Unavailable`]. With `None`, it applies
+    /// however late it arrives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<u64>,
 }
 
 impl Client {
-    /// Asks how far the catalogue is, and sends a declaration with that. The node cannot look for itself: it may be paused before
-    /// it reads the call.
+    /// Reads the catalogue's position and sends `declaration` with it. The node cannot take the position itself,
+    /// because it may be paused before it reads the request.
     pub(crate) async fn declare<T: Serialize>(
         &self,
         route: &'static str,

@@ -1,15 +1,16 @@
-//! What a node and its cluster say of themselves.
+//! The status of a node and of its cluster.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveView, RestorationView};
 
-/// Where a node is in its life.
+/// The lifecycle phase of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// It has no data and belongs to no cluster: it asks its peers to take it in, and waits to be told to form one.
+    /// It has no data and belongs to no cluster. It asks its peers to let it join, and waits for a request to form a
+    /// cluster.
     Unformed,
-    /// It was taken in, and is being filled.
+    /// It was admitted to the cluster and is receiving its data.
     Joining,
     /// It has data, and looks for the rest of its cluster.
     Starting,
@@ -27,42 +28,42 @@ pub struct NodeStatus {
     pub ordinal: u32,
     /// Its identity: a UUID, written when its data directory was made.
     pub uuid: String,
-    /// Where it is in its life.
+    /// Its lifecycle phase.
     pub phase: Phase,
-    /// Why it is there, as a sentence.
+    /// Why it is in that phase, as a sentence.
     pub message: String,
     /// The cluster it belongs to.
     pub cluster_id: Option<String>,
-    /// Its number in that cluster; never used again for another.
+    /// Its id in that cluster; never reused for another node.
     pub node_id: Option<u64>,
-    /// Whether that cluster was ever formed, as far as it knows by itself: not where it was only given its place. None where
-    /// it does not know.
+    /// Whether that cluster was ever formed, according to the node's local state: `false` if the node was only assigned
+    /// its membership. `None` if it does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formed: Option<bool>,
-    /// How many brokers have begun a catalogue in which the cluster is not formed yet. Only its leader says so, and only while
-    /// all of them follow it.
+    /// The number of brokers that have started a catalogue in which the cluster is not formed yet. Only the catalogue's
+    /// leader reports this, and only while all of them follow it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun_by: Option<u32>,
-    /// The directory, in its data directory, in which it has last set its data aside; only until it is filled anew, as that may
-    /// be the last copy of something.
+    /// The subdirectory of its data directory in which it last set its data aside. That may be the last copy of
+    /// something, so it is reported until the node has been refilled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
-    /// The shard in which its scrubbing stands at something that is damaged or unreadable. None does not say that all is sound:
-    /// a fault is forgotten with the process, and an earlier build tells of none.
+    /// The shard in which scrubbing is stopped at damaged or unreadable data. `None` does not prove that all data is
+    /// intact: a restart forgets a fault, and an earlier build reports none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faulty_shard: Option<u32>,
     /// The version that runs.
     pub version: String,
-    /// How full the disk is that its data is on, where that can be told.
+    /// The usage of its data disk, if known.
     #[serde(default)]
     pub disk: Option<DiskUse>,
     /// The certificates that it serves with.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<CertificateView>,
-    /// How it is with what it archives; none where it archives nothing.
+    /// Its archiving status; `None` if it does not archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveView>,
-    /// How far the cluster is with what it begins with, where that is what another one had.
+    /// The progress of the restore, if the cluster is restored from another's archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoration: Option<RestorationView>,
 }
@@ -71,9 +72,9 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DiskUse {
-    /// Bytes that are used, by whomever.
+    /// Bytes used, by the broker or anything else.
     pub used_bytes: u64,
-    /// Bytes that are used, and those that the broker can still take.
+    /// Bytes used plus bytes still available to the broker.
     pub capacity_bytes: u64,
 }
 
@@ -81,13 +82,13 @@ pub struct DiskUse {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateView {
-    /// What for.
+    /// Its purpose.
     pub purpose: CertificatePurpose,
-    /// Its number, as hexadecimal digits; none where there is no certificate to serve with.
+    /// Its serial number in hexadecimal; `None` if there is no usable certificate.
     pub serial: Option<String>,
-    /// Seconds of the epoch until which it is good.
+    /// Its expiry, in seconds since the epoch.
     pub not_after: Option<u64>,
-    /// What is wrong with the files that it is read from; the one before goes on serving then.
+    /// What is wrong with its files. The previous certificate then stays in use.
     pub problem: Option<String>,
 }
 
@@ -101,7 +102,7 @@ pub enum CertificatePurpose {
     Cluster,
 }
 
-/// `GET /admin/v1/cluster`: asked of any node that serves; `409 NotFormed` elsewhere.
+/// `GET /admin/v1/cluster`, sent to any serving node. Other nodes answer `409 NotFormed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
@@ -117,21 +118,21 @@ pub struct ClusterStatus {
     pub messages: u64,
     /// Queues in all virtual hosts.
     pub queues: u64,
-    /// Its level: what came with a higher one is not used yet, as not every node knows it.
+    /// Its feature level. Features of a higher level are not used yet, because not every node supports them.
     #[serde(default)]
     pub level: u32,
-    /// Mirrors of a queue that says nothing of it; none where the node is of a build that does not tell.
+    /// The default number of mirrors of a queue; `None` if the node's build does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_mirrors: Option<u8>,
-    /// The [stamp](crate::UserTaken::stamp) of the user that may do everything, as this broker has it; empty unless there is just
-    /// one. None from a broker that is too old to say it.
+    /// This broker's [stamp](crate::UserTaken::stamp) of the user with full permissions; empty unless there is exactly
+    /// one such user. `None` if the broker is too old to report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user_stamp: Option<String>,
 }
 
 impl ClusterStatus {
-    /// Whether a shard has a leader, and a majority within reach. Who loses its majority goes on being named as the leader. A voter
-    /// that answers and is behind counts: it catches up by itself.
+    /// Returns whether `shard` has a leader and a reachable quorum. A leader that loses its quorum is still reported as
+    /// the leader. A reachable voter that lags counts, because it catches up by itself.
     #[must_use]
     pub fn is_led(&self, shard: &ShardView) -> bool {
         let answers = |voter: u64| self.nodes.iter().any(|node| node.id == voter && node.reachable);
@@ -157,18 +158,18 @@ pub struct NodeView {
     pub ordinal: u32,
     /// Its identity.
     pub uuid: String,
-    /// Its zone, where it has one.
+    /// Its zone, if it has one.
     pub zone: Option<String>,
-    /// The node that answered hears from it.
+    /// It is reachable from the node that answered the call.
     pub reachable: bool,
     /// The version that it runs, where known.
     pub version: Option<String>,
     /// Shards that it leads.
     pub leaders: u32,
-    /// Shards that it holds a replica of, or is to hold one of; the catalogue is not one of them. While it is being emptied,
-    /// also those without a leader, which it may still hold.
+    /// The number of shards that it holds or is assigned a replica of, excluding the catalogue. While it is draining,
+    /// this includes leaderless shards, which it may still hold.
     pub replicas: u32,
-    /// It is being emptied: once it holds no replicas, it can be removed.
+    /// It is being drained. Once it holds no replicas, it can be removed.
     #[serde(default)]
     pub draining: bool,
 }
@@ -183,7 +184,7 @@ pub struct ShardView {
     pub placed_on: Vec<u64>,
     /// The nodes that vote in it now.
     pub voters: Vec<u64>,
-    /// Only while the voters are being changed: those before and those after, of whom each side needs a majority of its own.
+    /// The old and the new voters, set only during a membership change. Each set needs its own majority.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sides: Vec<Vec<u64>>,
     /// The node that leads it.
@@ -192,13 +193,14 @@ pub struct ShardView {
     pub in_sync: Vec<u64>,
     /// It has a leader, its voters are as placed, and all of them are in sync.
     pub healthy: bool,
-    /// No queue has its number of mirrors, and it goes where it keeps a node from being emptied.
+    /// No queue uses its number of mirrors, so it is removed if it blocks draining a node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removable: bool,
 }
 
 impl ShardView {
-    /// Who needs a majority: the voters, or, while these are being changed, those before and those after, each by themselves.
+    /// Returns the voter sets that each need a majority: the voters, or the old and the new ones during a membership
+    /// change.
     #[must_use]
     pub fn sides(&self) -> &[Vec<u64>] {
         if self.sides.is_empty() { std::slice::from_ref(&self.voters) } else { &self.sides }
@@ -209,7 +211,7 @@ impl ShardView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Safety {
-    /// Every shard of this node keeps its majority, in sync and linked, without it.
+    /// Without this node, each of its shards still has a quorum that is in sync and connected.
     pub safe: bool,
     /// Why not, as a sentence.
     pub reason: String,

@@ -1,4 +1,4 @@
-//! A topic as it is declared, and as it is.
+//! The declaration and the current state of a topic.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 
@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Attributes, Effective};
 
-/// `PUT /admin/v1/topic`: the exchange, bindings and queues of one topic, all at once. Queues and bindings that an earlier
-/// declaration of the same owner had and this one has not are taken away: bindings always, queues only where they are empty
-/// and not `moving`.
+/// `PUT /admin/v1/topic`: declares the exchange, bindings and queues of one topic at once. It removes what an earlier
+/// declaration of the same owner had and this one lacks: bindings always, queues only if they are empty and not
+/// `moving`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicDeclaration {
@@ -18,42 +18,44 @@ pub struct TopicDeclaration {
     pub name: String,
     /// Who declares it.
     pub owner: Owner,
-    /// What to do with what is there already and has no owner.
+    /// How to treat existing objects that have no owner.
     pub adoption: Adoption,
     /// `topic`, `direct` or `fanout`.
     pub exchange_type: String,
-    /// Mirrors of its queues; the cluster's default where there is none.
+    /// The number of mirrors of its queues; `None` means the cluster's default.
     pub mirrors: Option<u8>,
-    /// What is routed to its exchange's queues from other exchanges.
+    /// The bindings that route from other exchanges to its queues.
     #[serde(default)]
     pub bindings: Vec<TopicBinding>,
     /// Its queues.
     #[serde(default)]
     pub queues: Vec<QueueInTopic>,
-    /// What it keeps of what is published to it; none where only its queues keep messages.
+    /// The log that retains messages published to it; `None` if only its queues keep messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<TopicLog>,
-    /// Queues that are taken out and stay also where they are empty, as another topic is to adopt them. It counts for this call
-    /// only: no [`TopicView`] has it. An earlier build passes over it.
+    /// Queues that leave the topic but are kept even if empty, because another topic will adopt them. Applies to this
+    /// call only, so no [`TopicView`] has it. An earlier build ignores it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moving: Vec<String>,
 }
 
-/// What a topic keeps of what is published to it, in partitions. These can be added, and never taken away.
+/// The partitioned log that retains the messages published to a topic. Partitions can be added, but never removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicLog {
-    /// Logs that share its messages, by their routing keys: queues named `<topic>-0` and so on.
+    /// The number of partitions, over which messages are spread by routing key. They are queues named `<topic>-0` and
+    /// so on.
     pub partitions: NonZeroU32,
-    /// The oldest that a message may be, in milliseconds; no limit where there is none.
+    /// The maximum age of a message, in milliseconds; `None` means no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_milliseconds: Option<u64>,
-    /// The most bytes of one partition; no limit where there is none.
+    /// The maximum bytes of one partition; `None` means no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
 }
 
-/// Who declares a topic or a user. Each has one owner; the second one is refused with [`Reason::Owned`](crate::Reason::Owned).
+/// The owner of a topic or a user. Each has one owner; a second is refused with
+/// [`Reason::Owned`](crate::Reason::Owned).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Owner {
@@ -63,10 +65,10 @@ pub struct Owner {
     pub uid: String,
 }
 
-/// What to do with an exchange or queue that is there already, and is no topic's.
+/// How to treat an existing exchange or queue that belongs to no topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Adoption {
-    /// Take it where it is what was declared, else refuse.
+    /// Adopt it if it matches the declaration, otherwise refuse.
     #[default]
     AdoptIfCompatible,
     /// Refuse.
@@ -91,7 +93,7 @@ pub struct QueueInTopic {
     pub name: String,
     /// The keys or patterns by which it is bound to the topic's exchange.
     pub routing_keys: Vec<String>,
-    /// Its attributes; none where none is set. An earlier build passes over them, so its [`TopicView`] lacks them.
+    /// Its attributes; `None` if none is set. An earlier build ignores them, so its [`TopicView`] lacks them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attributes: Option<Box<Attributes>>,
 }
@@ -104,15 +106,16 @@ pub struct TopicRemoval {
     pub virtual_host: String,
     /// Its name.
     pub name: String,
-    /// Who declared it; another's topic is left alone, and the answer is success.
+    /// The owner's uid. If the topic has another owner, the call succeeds and changes nothing.
     pub owner_uid: String,
-    /// `true`: exchange, bindings, queues and messages go. `false`: all of it stays, and has no owner any more.
+    /// `true` deletes exchange, bindings, queues and messages. `false` keeps them, without an owner.
     pub delete: bool,
-    /// Refuse with [`Reason::NotEmpty`](crate::Reason::NotEmpty) where a queue has messages.
+    /// Refuse with [`Reason::NotEmpty`](crate::Reason::NotEmpty) if a queue has messages.
     pub only_if_empty: bool,
-    /// The names of the queues that its owner wants it to have by now, which it may not have got to declare. Any other queue of
-    /// it fares as by that declaration: it goes only where it is empty and nobody else has bound it, and holds nothing up. None:
-    /// all that were declared last. Counts only with `delete`.
+    /// The queues that the owner currently wants the topic to have, even if it has not declared them yet. Any other
+    /// queue of the topic is treated as that declaration would treat it: it is deleted only if it is empty and nobody
+    /// else has bound it, and it does not block the removal. `None` means the queues of the last declaration. Applies
+    /// only with `delete`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queues: Option<Vec<String>>,
 }
@@ -121,17 +124,18 @@ pub struct TopicRemoval {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicList {
-    /// Another one after a topic was declared, removed, or changed by a protocol; not after messages came or went.
+    /// Changes when a topic is declared, removed, or changed through a client protocol, but not when messages come or
+    /// go.
     pub version: String,
-    /// The topics as they are, in the order of their virtual hosts and names.
+    /// The topics, sorted by virtual host and name.
     pub topics: Vec<TopicView>,
-    /// There are more after the last of them.
+    /// More topics follow this page.
     #[serde(default)]
     pub more: bool,
 }
 
 impl TopicList {
-    /// The topic after which the next part begins; none where this is the last part.
+    /// Returns the topic after which the next page begins, or `None` on the last page.
     #[must_use]
     pub fn next_after(&self) -> Option<TopicName> {
         let last = &self.topics.last().filter(|_| self.more)?.declaration;
@@ -139,7 +143,7 @@ impl TopicList {
     }
 }
 
-/// Which topic.
+/// Identifies a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicName {
@@ -149,59 +153,60 @@ pub struct TopicName {
     pub name: String,
 }
 
-/// `POST /admin/v1/topics/after`: wants to know as soon as topics are not what they were.
+/// `POST /admin/v1/topics/after`: a long poll for changes to the topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicsAfter {
-    /// The version that is known already. Empty: none, and the answer comes at once.
+    /// The version that the caller already has. If it is empty, the node answers at once.
     pub version: String,
-    /// The list begins after this topic, whether that is there or not. Default: with the first one.
+    /// The list begins after this topic, which need not exist. By default it begins with the first topic.
     #[serde(default)]
     pub after: Option<TopicName>,
-    /// The most topics that are listed, at least one. Default: all.
+    /// The maximum number of topics to list, at least one. Default: all.
     #[serde(default)]
     pub limit: Option<NonZeroUsize>,
 }
 
-/// One topic as it is.
+/// The current state of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicView {
-    /// What was declared last.
+    /// The latest declaration.
     pub declaration: TopicDeclaration,
     /// Whether exchange, bindings and queues are what was declared.
     pub in_sync: bool,
-    /// What differs, as a sentence; empty where nothing does.
+    /// How the topic differs from the declaration, as a sentence; empty if it does not.
     pub drift: String,
     /// Every shard of its queues has a leader and all of its mirrors.
     pub replicated: bool,
-    /// The fewest mirrors that one of its queues or partitions has, where those are fewer than it asks for, or than the
-    /// cluster's default where it names none. An earlier build does not say it.
+    /// The lowest number of mirrors among its queues and partitions, if that is below the declared number (or the
+    /// cluster's default, if none is declared). An earlier build does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fewer_mirrors: Option<u8>,
-    /// Its queues as they are.
+    /// The current state of its queues.
     pub queues: Vec<QueueView>,
-    /// Its partitions as they are.
+    /// The current state of its partitions.
     #[serde(default)]
     pub partitions: Vec<QueueView>,
 }
 
-/// A queue as it is.
+/// The current state of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QueueView {
     /// Its name.
     pub name: String,
-    /// Its messages, handed out ones too.
+    /// The number of its messages, including unsettled ones.
     pub messages: u64,
     /// Its consumers.
     pub consumers: u32,
     /// The node that leads its shard.
     pub leader: Option<u64>,
-    /// Its shard is not [led](crate::ClusterStatus::is_led), though a leader may be named still. An earlier build does not say it.
+    /// Its shard is not [led](crate::ClusterStatus::is_led), although `leader` may still be set. An earlier build does
+    /// not report it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits: bool,
-    /// What is in force for it; none where it has neither attributes nor a policy.
+    /// Its effective attributes and policies; `None` if it has neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effective: Option<Box<Effective>>,
 }

@@ -1,4 +1,4 @@
-//! A user as it is declared, and as it is.
+//! The declaration and the current state of a user.
 
 use std::num::NonZeroUsize;
 
@@ -16,9 +16,9 @@ pub struct UserDeclaration {
     pub owner: Owner,
     /// Its password; kept only as a hash.
     pub password: String,
-    /// What its owner calls this state of the password. Where it is the one that is kept, the password is not looked at.
+    /// The owner's label for this version of the password. If it equals the stored one, `password` is ignored.
     pub password_version: String,
-    /// What it may do, at most once a virtual host; without any it can log in, and use no virtual host.
+    /// Its permissions, at most one per virtual host. Without any, it can log in but cannot use a virtual host.
     #[serde(default)]
     pub permissions: Vec<Permission>,
     /// Its topic permissions and limits. An earlier build passes over them.
@@ -27,7 +27,7 @@ pub struct UserDeclaration {
 }
 
 impl UserDeclaration {
-    /// Returns what a node says of the user once it has taken all of this.
+    /// Returns what a node reports for the user once it has applied the whole declaration.
     #[must_use]
     pub fn declared(&self) -> UserDeclared {
         UserDeclared {
@@ -45,8 +45,8 @@ impl std::fmt::Debug for UserDeclaration {
     }
 }
 
-/// What a user may do on a virtual host: regular expressions for the names of exchanges and queues. They match anywhere in a
-/// name unless they say where; an empty one matches no name.
+/// A user's permissions on a virtual host: regular expressions for the names of exchanges and queues. They match
+/// anywhere in a name unless anchored; an empty one matches no name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Permission {
@@ -70,10 +70,10 @@ pub struct Restrictions {
     /// At most one for each exchange, in the order of virtual hosts and exchanges.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub topic_permissions: Vec<TopicPermission>,
-    /// The most connections, on all nodes together.
+    /// The maximum number of connections across all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<u32>,
-    /// The most channels of all its connections.
+    /// The maximum number of channels across all its connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_channels: Option<u32>,
 }
@@ -108,9 +108,9 @@ pub struct TopicPermission {
 pub struct UserRemoval {
     /// Its name.
     pub name: String,
-    /// Who declared it; another's user is left alone, and the answer is success.
+    /// The owner's uid. If the user has another owner, the call succeeds and changes nothing.
     pub owner_uid: String,
-    /// `true`: it goes, and its clients are let go. `false`: it stays, and has no owner any more.
+    /// `true` deletes the user and disconnects its clients. `false` keeps it, without an owner.
     pub delete: bool,
 }
 
@@ -118,59 +118,58 @@ pub struct UserRemoval {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserTaken {
-    /// The status of the cluster shows it for as long as the user is as it was put. It is random, and no secret.
+    /// A random value that the cluster status shows for as long as the user is unchanged. It is not a secret.
     pub stamp: String,
 }
 
-/// `POST /admin/v1/users/after`: wants a part of the users.
+/// `POST /admin/v1/users/after`: requests a page of users.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UsersAfter {
-    /// The list begins after the user of this name, whether that is there or not. Default: with the first one.
+    /// The list begins after this user, which need not exist. By default it begins with the first user.
     #[serde(default)]
     pub after: Option<String>,
-    /// The most users that are listed, at least one; they are fewer where their permissions are long. Default: all.
+    /// The maximum number of users to list, at least one. Fewer are listed if their permissions are long. Default: all.
     #[serde(default)]
     pub limit: Option<NonZeroUsize>,
 }
 
-/// A part of the users.
+/// A page of users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserList {
-    /// The users as they are, in the order of their names.
+    /// The users, sorted by name.
     pub users: Vec<UserView>,
-    /// There are more after the last of them.
+    /// More users follow this page.
     #[serde(default)]
     pub more: bool,
 }
 
 impl UserList {
-    /// The user after which the next part begins; none where this is the last part.
+    /// Returns the user after which the next page begins, or `None` on the last page.
     #[must_use]
     pub fn next_after(&self) -> Option<String> {
         self.users.last().filter(|_| self.more).map(|last| last.name.clone())
     }
 }
 
-/// `GET /admin/v1/users`: one user as it is.
+/// `GET /admin/v1/users`: the current state of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserView {
     /// Its name.
     pub name: String,
-    /// What was declared last; none of a user of the cluster itself, which may do everything.
+    /// The latest declaration; `None` for the cluster's own user, which has full permissions.
     pub declared: Option<UserDeclared>,
 }
 
-/// What was declared of a user.
+/// The declared settings of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserDeclared {
-    /// Who declared it; none where it was given up.
+    /// Its owner; `None` if the owner released it.
     pub owner: Option<Owner>,
-    /// What its owner called its password; empty where nobody may log in as this user until somebody declares it, as it was
-    /// restored.
+    /// The owner's label for the password. Empty for a restored user, which cannot log in until it is declared.
     pub password_version: String,
     /// What it may do.
     pub permissions: Vec<Permission>,

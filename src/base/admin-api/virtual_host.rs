@@ -1,4 +1,4 @@
-//! Virtual hosts and their policies, as they are declared and as they are.
+//! The declarations and the current state of virtual hosts and their policies.
 
 use ferrymq_core::QueueType;
 use serde::{Deserialize, Serialize};
@@ -11,13 +11,13 @@ use crate::Attributes;
 pub struct VirtualHost {
     /// Its name.
     pub name: String,
-    /// The type of new queues that name none; classic where it is not set.
+    /// The type of new queues that specify none. Defaults to classic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_queue_type: Option<QueueType>,
-    /// The most connections, on all nodes together.
+    /// The maximum number of connections across all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<u32>,
-    /// The most queues.
+    /// The maximum number of queues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_queues: Option<u32>,
 }
@@ -94,10 +94,10 @@ pub struct PolicyRemoval {
     pub operator: bool,
 }
 
-/// `PUT /admin/v1/virtual-hosts`: all that `MessageQueue.spec.virtualHosts` says, taken whole or not at all.
+/// `PUT /admin/v1/virtual-hosts`: the whole of `MessageQueue.spec.virtualHosts`, applied completely or not at all.
 ///
-/// What it names is *managed* from then on, also where it existed before. Managed policies that it does not name are deleted.
-/// Managed virtual hosts that it does not name lose their settings, and stay. Everything else is left alone.
+/// Everything it names becomes *managed*, even if it existed before. Managed policies that it does not name are
+/// deleted. Managed virtual hosts that it does not name stay, but lose their settings. Everything else is left alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualHostSet {
     /// The virtual hosts, each once.
@@ -115,7 +115,7 @@ pub struct HostInSet {
 }
 
 impl VirtualHostSet {
-    /// Returns whether a cluster with these virtual hosts has all of this set, and nothing of an earlier one. Order does not count.
+    /// Returns whether `views` contain all of this set and nothing of an earlier one. Order does not matter.
     #[must_use]
     pub fn is_in_force(&self, views: &[VirtualHostView]) -> bool {
         let is_there = |wanted: &HostInSet| {
@@ -129,7 +129,7 @@ impl VirtualHostSet {
     }
 }
 
-/// `GET /admin/v1/virtual-hosts`: one virtual host as it is.
+/// `GET /admin/v1/virtual-hosts`: the current state of a virtual host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualHostView {
     /// Its name and settings, exactly as they were put.
@@ -148,7 +148,7 @@ impl VirtualHostView {
     }
 }
 
-/// A policy as it is.
+/// The current state of a policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyView {
     /// The policy, exactly as it was put.

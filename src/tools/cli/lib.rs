@@ -1,5 +1,5 @@
-//! What people and pods type: `ctl`, which asks a broker by its admin API, `dev`, a whole cluster in one process, and
-//! `kubectl mq`, which asks Kubernetes.
+//! The commands that people and pods run: `ctl` calls a broker's admin API, `dev` runs a whole cluster in one process,
+//! and `kubectl mq` queries Kubernetes.
 //!
 //! ```text
 //!   ctl --(configuration file, or address and token)--> admin API of one broker

@@ -18,7 +18,7 @@ impl Table {
         self.rows.push(cells.map(|cell| plain(&cell)).to_vec());
     }
 
-    /// Returns it as a paragraph to follow another table, or nothing where it has no rows.
+    /// Returns the table as a paragraph to follow another table, or an empty string if it has no rows.
     pub(crate) fn appendix(&self) -> String {
         if self.rows.len() > 1 { format!("\n{self}") } else { String::new() }
     }
@@ -28,8 +28,7 @@ impl Table {
     }
 }
 
-/// A text that others wrote, without what a terminal would obey: whoever names a queue does not write on the screen of who
-/// looks at it.
+/// Replaces control characters in untrusted text, so that a queue's name cannot control the reader's terminal.
 pub(crate) fn plain(text: &str) -> String {
     text.chars().map(|letter| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter }).collect()
 }

@@ -2,13 +2,13 @@
 
 use std::error::Error;
 
-/// What went wrong, and what that came from.
+/// Formats `error` with its chain of causes.
 pub(crate) fn told(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let next = error.to_string();
-        // Some libraries repeat what they came from in their own words.
+        // Some libraries already include the cause in their own message.
         if !text.ends_with(&next) {
             text.push_str(": ");
             text.push_str(&next);

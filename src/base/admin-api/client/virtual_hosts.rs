@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Client {
-    /// Returns all virtual hosts and their policies, with every change that was answered before.
+    /// Returns all virtual hosts and their policies. The read is linearizable.
     ///
     /// # Errors
     ///
@@ -22,7 +22,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`Invalid`](crate::Reason::Invalid) where any part is wrong, such as a pattern.
+    /// [`CallError`]; refused as [`Invalid`](crate::Reason::Invalid) if any part is invalid, such as a pattern.
     pub async fn declare_virtual_hosts(&self, set: &VirtualHostSet) -> Result<Vec<VirtualHostView>, CallError> {
         let (status, body) = self.declare(routes::VIRTUAL_HOSTS, set).await?;
         self.read(routes::VIRTUAL_HOSTS, status, &body)
@@ -37,7 +37,7 @@ impl Client {
         self.send(Method::PUT, routes::VIRTUAL_HOST, host).await
     }
 
-    /// Deletes a virtual host with all that is in it; succeeds where it does not exist.
+    /// Deletes a virtual host with everything in it. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -50,12 +50,12 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) where its virtual host does not exist.
+    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) if its virtual host does not exist.
     pub async fn put_policy(&self, policy: &PolicyDeclaration) -> Result<(), CallError> {
         self.send(Method::PUT, routes::POLICY, policy).await
     }
 
-    /// Deletes a policy; succeeds where it does not exist.
+    /// Deletes a policy. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -68,7 +68,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) where it does not exist.
+    /// [`CallError`]; refused as [`NotFound`](crate::Reason::NotFound) if the queue does not exist.
     pub async fn queue(&self, lookup: &QueueLookup) -> Result<QueueView, CallError> {
         let body = written(routes::QUEUE, lookup)?;
         let (status, body) = self.call(Method::POST, routes::QUEUE, body, self.timeout).await?;

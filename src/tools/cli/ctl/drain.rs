@@ -1,4 +1,4 @@
-//! Emptying a broker, and taking it out of its cluster.
+//! Drains a broker and removes it from its cluster.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use ferrymq_admin_api::{Client, ClusterStatus, Draining, NodeRemoval, NodeView};
 
 use super::CtlError;
 
-/// How often the broker is asked how far it is.
+/// The interval for polling the progress.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// How long it is waited for a broker that was removed to lose its vote.
+/// How long to wait for a removed broker to lose its vote.
 pub(super) const LEAVES_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(client: &Client, ordinal: u32, undo: bool, no_wait: bool) -> Result<String, CtlError> {
@@ -44,7 +44,7 @@ pub(super) async fn run(client: &Client, ordinal: u32, undo: bool, no_wait: bool
     }
 }
 
-/// How far it is, as a line.
+/// Returns a progress line.
 pub(super) fn progress(node: &NodeView, cluster: &ClusterStatus) -> String {
     let waits = match cluster.shards_without_leader() {
         0 => String::new(),
@@ -56,14 +56,14 @@ pub(super) fn progress(node: &NodeView, cluster: &ClusterStatus) -> String {
 
 pub(super) async fn remove(client: &Client, ordinal: u32, patience: Duration) -> Result<String, CtlError> {
     client.remove_node(&NodeRemoval { ordinal }).await?;
-    // It is listed for as long as it votes in the catalogue, and to end that may take its vote.
+    // The node is listed as long as it is a catalogue voter, and the membership change may need its vote.
     let left = async {
         while !client.cluster().await.is_ok_and(|cluster| cluster.nodes.iter().all(|node| node.ordinal != ordinal)) {
             tokio::time::sleep(ASK_EVERY).await;
         }
     };
     if tokio::time::timeout(patience, left).await.is_err() {
-        // One that is asked about itself may never hear that it has left.
+        // If the client talks to the removed broker itself, that broker may never learn that it has left.
         return Err(CtlError::Call(format!(
             "broker {ordinal} is being removed, and may still vote in the catalogue: keep it running, bring back brokers that \
              are away, and type `ferrymq ctl remove {ordinal}` again, at a broker that stays"

@@ -1,4 +1,4 @@
-//! Giving up a shard of which too little is left.
+//! Gives up a shard that cannot regain a quorum.
 
 use ferrymq_admin_api::{Client, ShardRemoval};
 
@@ -21,7 +21,7 @@ pub(super) async fn run(
         if !yes {
             return Ok(format!("{told}\n"));
         }
-        // A broker of an earlier build has none, and goes by what is left when it is told.
+        // A broker of an earlier build returns no fingerprint, and uses whatever data remains when the request arrives.
         if loss.fingerprint.is_some() {
             return Err(CtlError::Call(told));
         }

@@ -1,4 +1,4 @@
-//! `ferrymq ctl journal`: a look at the data of a broker that does not run.
+//! `ferrymq ctl journal`: inspects the data of a stopped broker.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -28,7 +28,7 @@ fn print(directory: &Path, report: &DataReport) -> String {
         let verdict = if damaged.contains(&*file.path) { "damaged" } else { "whole" };
         files.row([name(&file.path), records, file.bytes.to_string(), verdict.to_owned()]);
     }
-    // What cannot be opened at all, or is not there.
+    // Add the files that are missing or cannot be opened at all.
     let listed: BTreeSet<&Path> = report.files.iter().map(|file| &*file.path).collect();
     for path in damaged.difference(&listed) {
         files.row([name(path), String::new(), String::new(), "damaged".to_owned()]);

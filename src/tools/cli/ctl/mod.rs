@@ -1,5 +1,5 @@
-//! `ferrymq ctl`: one call to the admin API of a broker, and its answer as people read it; a look at the data of one that
-//! does not run; a look into an archive, a cluster made of one; or a move from RabbitMQ.
+//! `ferrymq ctl`: calls a broker's admin API and prints the response for people. It also inspects a stopped broker's
+//! data, inspects or restores an archive, and imports from RabbitMQ.
 //!
 //! | file | what is in it |
 //! |---|---|
@@ -41,16 +41,16 @@ pub use virtual_hosts::HostCommand;
 
 use crate::told::told;
 
-/// Why a command of `ctl` did not do what it should.
+/// Why a `ctl` command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CtlError {
-    /// It is not known which broker is meant.
+    /// The target broker cannot be determined.
     #[error(transparent)]
     Target(#[from] TargetError),
-    /// The broker did not do it. What it came from is part of the sentence, because this is the last one that is read.
+    /// The call to the broker failed. The message includes the cause, because it is the last one that the user reads.
     #[error("{0}")]
     Call(String),
-    /// What was typed is not carried out.
+    /// The command is rejected as given.
     #[error("{0}")]
     Usage(String),
     /// The file with the formation cannot be read.
@@ -58,29 +58,29 @@ pub enum CtlError {
     Formation {
         /// The file.
         file: String,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
-    /// A broker's data cannot be looked at. What that came from is part of the sentence.
+    /// A broker's data cannot be inspected. The message includes the cause.
     #[error("{0}")]
     Look(String),
-    /// An archive cannot be looked at.
+    /// An archive cannot be inspected.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// Nothing is restored.
+    /// The restore failed.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// Nothing was imported, or not all.
+    /// The import failed or is incomplete.
     #[error(transparent)]
     Import(#[from] ImportError),
 }
 
 impl CtlError {
-    /// The exit code of the process that ends with it.
+    /// Returns the process exit code for this error.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
-            // What 1 says is that something was found.
+            // For these commands, 1 means that a problem was found.
             Self::Look(_) | Self::Backup(_) => 2,
             Self::Restore(error) if !error.is_of_the_archive() => 2,
             _ => 1,
@@ -88,12 +88,12 @@ impl CtlError {
     }
 }
 
-/// What a command of `ctl` gives.
+/// The result of a `ctl` command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
-    /// What is to be printed.
+    /// The text to print.
     pub text: String,
-    /// The exit code of the process: 0, unless what was asked for is not so.
+    /// The process exit code: 0, unless the requested check or outcome does not hold.
     pub exit_code: u8,
 }
 
@@ -109,7 +109,7 @@ impl From<CallError> for CtlError {
     }
 }
 
-/// Does what was typed, and gives what is to be printed.
+/// Runs the command and returns its output.
 ///
 /// # Errors
 ///

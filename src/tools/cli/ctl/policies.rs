@@ -55,7 +55,7 @@ pub(super) fn apply_to(word: &str) -> Result<ApplyTo, serde_json::Error> {
     serde_json::from_value(word.into())
 }
 
-/// Sets the keys of one of RabbitMQ's definitions. Returns a sentence for each that is not taken.
+/// Applies the keys of a RabbitMQ policy definition to `policy`. Returns a message for each rejected key.
 pub(super) fn define(policy: &mut Policy, definition: &Map<String, Value>) -> Vec<String> {
     let refusals = definition.iter().filter_map(|(key, value)| {
         let text = match value {

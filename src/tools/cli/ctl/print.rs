@@ -50,7 +50,7 @@ fn certificates(certificates: &[CertificateView]) -> Table {
 
 pub(super) fn cluster(cluster: &ClusterStatus) -> String {
     let names: BTreeMap<u64, u32> = cluster.nodes.iter().map(|node| (node.id, node.ordinal)).collect();
-    // A broker is known to people by its ordinal; a node that is none of the cluster's any more by its number.
+    // People know a broker by its ordinal. A node that has left the cluster is shown by its id.
     let name = |id: &u64| names.get(id).map_or_else(|| format!("node {id}"), |ordinal| format!("broker {ordinal}"));
     let names = |ids: &[u64]| ids.iter().map(name).collect::<Vec<_>>().join(", ");
 
@@ -120,7 +120,7 @@ pub(super) fn topics(topics: &[TopicView]) -> String {
 pub(super) fn users(users: &[UserView]) -> String {
     let mut table = Table::new(["USER", "OWNER", "VHOST", "CONFIGURE", "WRITE", "READ"]);
     for user in users {
-        // Blanks at its ends would not be seen in a column.
+        // Leading or trailing blanks would be invisible in a column.
         let name = if user.name.trim() == user.name { user.name.clone() } else { format!("{:?}", user.name) };
         let Some(declared) = &user.declared else {
             table.row([name.as_str(), "the cluster", "every one", ".*", ".*", ".*"].map(str::to_owned));

@@ -1,4 +1,4 @@
-//! A cluster that lost most of its volumes at one time, and goes on with what is left.
+//! Recovers a cluster that lost most of its volumes at once, using the remaining data.
 
 use std::time::SystemTime;
 

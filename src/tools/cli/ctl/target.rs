@@ -1,4 +1,4 @@
-//! Which broker is meant, and its token.
+//! Determines the target broker and its token.
 
 use std::{
     fs, io,
@@ -11,7 +11,7 @@ use ferrymq_tls::{CA_FILE, Trust, TrustError};
 
 use super::Arguments;
 
-/// Why it is not known which broker is meant.
+/// Why the target broker cannot be determined.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
     /// The configuration file cannot be read.
@@ -24,22 +24,22 @@ pub enum TargetError {
         /// Why not.
         source: io::Error,
     },
-    /// The configuration file is none.
+    /// The configuration file is invalid.
     #[error("{path} is no broker's configuration: {source}")]
     NotConfiguration {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: serde_json::Error,
     },
-    /// The admin API's address in the configuration file is none.
+    /// The admin API's address in the configuration file is invalid.
     #[error(
         "{path} names '{address}' as the address of the admin API, which is no address and port; write one such as [::]:7500"
     )]
     Address {
         /// The file.
         path: PathBuf,
-        /// What it says.
+        /// The invalid address.
         address: String,
     },
     /// The token cannot be read.
@@ -58,15 +58,15 @@ pub enum TargetError {
         /// Why not.
         source: io::Error,
     },
-    /// Nobody can be trusted by them.
+    /// The authorities cannot be used to verify the broker.
     #[error("{path} cannot be used to know the broker by: {source}")]
     Trust {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: TrustError,
     },
-    /// It is not known whom to trust.
+    /// The authorities or the server name for TLS are missing.
     #[error(
         "'{base}' is called over TLS, and it is not known whom to trust; name the broker's configuration file by --config, or \
          the authorities by --ca-file and the name in the broker's certificate by --server-name"
@@ -75,14 +75,14 @@ pub enum TargetError {
         /// The address.
         base: String,
     },
-    /// What was given is no address, or no token.
+    /// The address or the token is invalid.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
-/// A client of the broker that the arguments mean.
+/// Returns a client for the broker that `arguments` select.
 pub(super) fn client(arguments: &Arguments) -> Result<Client, TargetError> {
-    // Read only where something of it is needed: who gives both needs no file.
+    // The configuration file is not needed if both the address and the token file are given.
     let configuration = match (&arguments.admin, &arguments.token_file) {
         (Some(_), Some(_)) => None,
         _ => Some(configuration(&arguments.config)?),
@@ -106,7 +106,7 @@ pub(super) fn client(arguments: &Arguments) -> Result<Client, TargetError> {
     })
 }
 
-/// Whom to take for the broker: by what was typed, else by the broker's own configuration.
+/// Returns how to verify the broker's certificate: from `arguments`, or else from the broker's own configuration.
 fn trust(arguments: &Arguments, tls: Option<&InternalTls>, base: &str) -> Result<Trust, TargetError> {
     let nobody = || TargetError::Nobody { base: base.to_owned() };
     let path = arguments.ca_file.clone().or_else(|| tls.map(|tls| tls.directory.join(CA_FILE))).ok_or_else(nobody)?;
@@ -120,12 +120,12 @@ fn configuration(path: &Path) -> Result<Configuration, TargetError> {
     serde_json::from_slice(&text).map_err(|source| TargetError::NotConfiguration { path: path.to_owned(), source })
 }
 
-/// Where the broker of this machine answers that listens there.
+/// Returns the base URL of the local broker that listens on `listen`.
 fn base(path: &Path, listen: &str, tls: bool) -> Result<String, TargetError> {
     let wrong = || TargetError::Address { path: path.to_owned(), address: listen.to_owned() };
     let mut address: SocketAddr = listen.parse().map_err(|_| wrong())?;
     if address.ip().is_unspecified() {
-        // At `[::]` it listens by IPv4 in any case, and by IPv6 where the machine has that.
+        // On `[::]` the broker always listens on IPv4, but on IPv6 only if the machine has it.
         address = (Ipv4Addr::LOCALHOST, address.port()).into();
     }
     Ok(format!("{}://{address}", if tls { "https" } else { "http" }))

@@ -20,7 +20,7 @@ pub enum CertificateError {
     /// Its files cannot be read or written.
     #[error(transparent)]
     DataDirectory(#[from] PlaceError),
-    /// It cannot be made. What that came from is part of the sentence.
+    /// It cannot be created. The message includes the cause.
     #[error("a certificate for the listeners with TLS cannot be made: {0}")]
     Make(AuthorityError),
 }
@@ -29,12 +29,12 @@ pub enum CertificateError {
 pub(super) struct ListenerCertificate {
     /// The directory that it is in.
     pub(super) directory: PathBuf,
-    /// Whom clients are to trust.
+    /// The CA file that clients should trust.
     pub(super) authority: PathBuf,
 }
 
-/// The certificate of a cluster's listeners, made where it is not there, not for the right names, or about to expire; none
-/// where no listener speaks TLS. Whatever the mode in the file: there are no Secrets here.
+/// Returns the certificate of a cluster's listeners, or `None` if no listener uses TLS. Issues a new one if it is
+/// missing, has the wrong names or is about to expire. This ignores the mode in the file, because dev has no Secrets.
 pub(super) fn certificate(
     place: &DataDirectory,
     cluster: &Cluster,
@@ -68,7 +68,7 @@ fn is_good(directory: &std::path::Path, names: &BTreeSet<String>, now: SystemTim
     signed && certificate.names == *names && now < certificate.renewal()
 }
 
-/// The authority from before, while it is good for long enough; else a new one.
+/// Returns the existing authority, or a new one if it is missing or due for renewal.
 fn authority(place: &DataDirectory, lives: Lives, now: SystemTime) -> Result<Authority, CertificateError> {
     let read = |file: &str| {
         let path = place.path(FOLDER).join(file);

@@ -1,4 +1,4 @@
-//! What is so, as conditions: the words of the resources' status, and sentences.
+//! Describes the current state as conditions, with messages and the terms of the resources' status.
 
 use ferrymq_admin_api::{AdminError, ClusterStatus, NodeStatus, Phase, Reason as Refused, ShardView, TopicView};
 use ferrymq_api::{ConditionType, Reason};
@@ -16,14 +16,14 @@ pub(super) struct Condition {
     pub(super) message: String,
 }
 
-/// What the brokers of a cluster say.
+/// The state that a cluster's brokers report.
 pub(super) struct Cluster<'a> {
     pub(super) name: &'a str,
     pub(super) step: &'a Step,
     pub(super) nodes: &'a [Option<NodeStatus>],
-    /// As one that serves sees it.
+    /// The cluster status from a serving broker.
     pub(super) status: Option<&'a ClusterStatus>,
-    /// Why the formation was refused, where it was.
+    /// Why the formation was refused, if it was.
     pub(super) refused: Option<&'a str>,
 }
 
@@ -117,7 +117,7 @@ fn replication(shards: &[ShardView]) -> (bool, Reason, String) {
     )
 }
 
-/// The condition of a topic: as it is, or why it was refused.
+/// Returns a topic's condition: its state, or why it was refused.
 pub(super) fn of_topic(
     resource: &str,
     outcome: Option<&Result<TopicView, AdminError>>,
@@ -153,7 +153,7 @@ pub(super) fn of_topic(
     Condition { resource: topic_resource(resource), kind: ConditionType::Ready, holds, reason, message }
 }
 
-/// Returns a sentence where the topic itself names a dead-letter exchange that does not exist.
+/// Returns a message if the topic itself names a dead-letter exchange that does not exist.
 fn missing_dead_letter_exchange(view: &TopicView) -> Option<String> {
     view.declaration.queues.iter().find_map(|declared| {
         let (name, exchange) = (&declared.name, declared.attributes.as_ref()?.dead_letter_exchange.as_ref()?);
@@ -163,7 +163,7 @@ fn missing_dead_letter_exchange(view: &TopicView) -> Option<String> {
     })
 }
 
-/// The condition of a topic that is gone from the file, and could not be taken away yet.
+/// Returns the condition of a topic that is gone from the file but could not be removed yet.
 pub(super) fn of_going_topic(resource: &str, refused: &AdminError) -> Condition {
     Condition {
         resource: topic_resource(resource),

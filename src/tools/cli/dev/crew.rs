@@ -11,7 +11,7 @@ use tokio::{
 
 use super::launch::{Launch, LaunchedBroker};
 
-/// The longest that brokers may take to stop. They have nothing to lose by being cut off: what was confirmed is on disk.
+/// How long brokers may take to stop. Aborting them loses nothing, because confirmed data is on disk.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// The brokers that run.
@@ -26,7 +26,7 @@ impl Crew {
     ///
     /// # Errors
     ///
-    /// Which one did not start, and why; those that were started before are stopped.
+    /// The ordinal of the broker that failed to start, and why. Brokers that were already started are stopped.
     pub(super) async fn start<L: Launch>(launch: &L, configurations: &[Configuration]) -> Result<Self, (u32, String)> {
         let (stop, stopping) = watch::channel(false);
         let (tell_ended, ended) = mpsc::unbounded_channel();
@@ -43,7 +43,7 @@ impl Crew {
             crew.tasks.spawn(async move {
                 tokio::select! {
                     why = broker.ended() => {
-                        // Nobody listens any more where all of them are being stopped.
+                        // Nobody receives this if all brokers are being stopped.
                         let _ = tell_ended.send((ordinal, why));
                     }
                     _ = stopping.wait_for(|stop| *stop) => {}
@@ -54,7 +54,7 @@ impl Crew {
         Ok(crew)
     }
 
-    /// Waits until a broker ends by itself, which none should: says which, and why.
+    /// Waits until a broker exits unexpectedly, and returns its ordinal and the reason.
     pub(super) async fn one_ended(&mut self) -> (u32, String) {
         match self.ended.recv().await {
             Some(ended) => ended,
@@ -62,7 +62,7 @@ impl Crew {
         }
     }
 
-    /// Stops all of them at once; whether all did within five seconds.
+    /// Stops all brokers at once. Returns whether all stopped within five seconds.
     pub(super) async fn stop(mut self) -> bool {
         self.stop.send_replace(true);
         let all = async { while self.tasks.join_next().await.is_some() {} };

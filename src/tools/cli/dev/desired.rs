@@ -1,4 +1,4 @@
-//! What the file asks for; what of it cannot be done while the cluster runs.
+//! The desired state from the file, and the changes that cannot be applied to a running cluster.
 
 use ferrymq_api::{CheckedTopic, CheckedUser, Cluster, GROUP, ParseError, Resource, VERSION, parse_resources};
 
@@ -10,18 +10,18 @@ pub(super) struct Desired {
     pub(super) cluster: Cluster,
     pub(super) topics: Vec<CheckedTopic>,
     pub(super) users: Vec<CheckedUser>,
-    /// What of the file is not for us, as sentences.
+    /// Messages about the parts of the file that dev ignores.
     pub(super) passed_over: Vec<String>,
-    /// Name and line of what is passed over though its kind is `Topic`.
+    /// The name and line of each ignored resource of kind `Topic`.
     foreign_topics: Vec<(String, usize)>,
-    /// The same where its kind is `User`.
+    /// The name and line of each ignored resource of kind `User`.
     foreign_users: Vec<(String, usize)>,
 }
 
-/// Why a file asks for nothing that can be run.
+/// Why a file cannot be run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DesiredError {
-    /// Something in it is wrong.
+    /// The file is invalid.
     #[error(transparent)]
     Parse(#[from] ParseError),
     /// There is no cluster in it.
@@ -109,7 +109,7 @@ impl Desired {
     /// Refuses a file in which a declared topic only seems to be gone: a slip in its `apiVersion` must cost no messages.
     pub(super) fn check_against(&self, declared: &[Declared], file: &str) -> Result<(), DesiredError> {
         for (name, line) in &self.foreign_topics {
-            // The namespace of what is passed over is not known.
+            // The namespace of an ignored resource is unknown.
             let mut namesakes = declared.iter().filter(|old| old.resource.rsplit('/').next() == Some(name.as_str()));
             if namesakes.any(|old| self.topics.iter().all(|topic| topic.full_name() != old.resource)) {
                 return Err(DesiredError::TopicPassedOver { file: file.to_owned(), line: *line, name: name.clone() });
@@ -118,7 +118,8 @@ impl Desired {
         Ok(())
     }
 
-    /// The same for users, by namespace and name of their resources: one that is taken away comes back with another password.
+    /// The same check for users, given as namespace and name of their resources. A removed user would come back with
+    /// another password.
     pub(super) fn check_against_users(&self, declared: &[&str], file: &str) -> Result<(), DesiredError> {
         for (name, line) in &self.foreign_users {
             let mut namesakes = declared.iter().copied().filter(|old| old.rsplit('/').next() == Some(name.as_str()));
@@ -130,7 +131,7 @@ impl Desired {
     }
 }
 
-/// What of a cluster's spec somebody may count on, and dev does not do, a sentence for each.
+/// Returns a message for each part of the spec that somebody may rely on but that dev ignores.
 fn not_here(cluster: &Cluster) -> Vec<String> {
     let mut sentences = Vec::new();
     if cluster.backup.is_some() {
@@ -150,8 +151,8 @@ fn not_here(cluster: &Cluster) -> Vec<String> {
     sentences
 }
 
-/// What the file asks of the cluster that a running one cannot become, a sentence for each. `brokers` and `mirrors` are
-/// what it was formed with.
+/// Returns a message for each change in `wanted` that cannot be applied to the running cluster. `brokers` and `mirrors`
+/// are the values that it was formed with.
 pub(super) fn not_done(running: &Cluster, brokers: u32, mirrors: u8, wanted: &Cluster) -> Vec<String> {
     let mut sentences = Vec::new();
     if wanted.name != running.name {

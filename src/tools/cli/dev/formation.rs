@@ -5,7 +5,7 @@ use ferrymq_admin_api::{Formation, Member, NewUser, NodeStatus, Phase};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// What is recorded of the formation.
+/// The saved record of the formation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Record {
@@ -13,9 +13,9 @@ pub(crate) struct Record {
     pub(super) cluster_id: String,
     /// Its first nodes.
     pub(super) members: Vec<Member>,
-    /// Mirrors of a queue that asks for no number.
+    /// The default number of mirrors of a queue.
     pub(super) default_mirrors: u8,
-    /// The nodes were told, and agreed.
+    /// The nodes have accepted the formation.
     pub(super) formed: bool,
 }
 
@@ -28,7 +28,7 @@ impl Record {
         Self { cluster_id: Uuid::new_v4().to_string(), members, default_mirrors, formed: false }
     }
 
-    /// A record of nodes that were told this, and agreed.
+    /// Returns the record of a `formation` that the nodes have accepted.
     pub(crate) fn of(formation: &Formation) -> Self {
         Self {
             cluster_id: formation.cluster_id.clone(),
@@ -38,7 +38,7 @@ impl Record {
         }
     }
 
-    /// What the nodes are told.
+    /// Returns the request to send to the nodes.
     pub(crate) fn formation(&self) -> Formation {
         Formation {
             cluster_id: self.cluster_id.clone(),
@@ -60,28 +60,28 @@ fn guest() -> NewUser {
     NewUser { name: "guest".to_owned(), password: "guest".to_owned(), loopback_only: true }
 }
 
-/// What is to be done next about the formation.
+/// The next step in forming the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing: it is formed, and has members that know it.
+    /// Nothing to do: the cluster is formed, and has members that know it.
     Formed,
     /// Nothing yet.
     Wait,
     /// Write this record, and look again.
     Record(Record),
-    /// Tell the nodes what was recorded, and record that it is done when they agreed.
+    /// Send the recorded formation to the nodes, and mark it as done once they accept.
     Form,
-    /// Record that it was done: the nodes know it, and only the record does not.
+    /// Mark the formation as done: the nodes have completed it, and only the record lags.
     Agreed,
     /// The data of all brokers is gone.
     DataLost,
-    /// No broker has data to go on with, and some have set theirs aside: which ones, and in which of their directories.
+    /// No broker has usable data, and some have set theirs aside. Lists their ordinals and directories.
     SetAside(Vec<(u32, String)>),
-    /// Brokers have data of another cluster: which ones.
+    /// The brokers with these ordinals have data of another cluster.
     Foreign(Vec<u32>),
 }
 
-/// What is to be done next: `nodes` says of each broker what it says of itself, where it answers.
+/// Returns the next step. `nodes` has the status of each broker that answers.
 pub(super) fn next(record: Option<&Record>, nodes: &[Option<NodeStatus>], default_mirrors: u8) -> Step {
     let answers: Vec<_> = nodes.iter().flatten().collect();
     let ours = record.map(|record| record.cluster_id.as_str());
@@ -94,7 +94,8 @@ pub(super) fn next(record: Option<&Record>, nodes: &[Option<NodeStatus>], defaul
         return Step::Foreign(foreign);
     }
     let all_answer = answers.len() == nodes.len();
-    // They look empty, and may have the only copy of a cluster. Once another one filled them, they would say that it may go.
+    // These brokers look empty but may hold the only copy of a cluster. Once a new cluster had filled them, they would
+    // report that the copy can be deleted.
     let set_aside: Vec<_> = answers.iter().filter_map(|node| Some((node.ordinal, node.set_aside.clone()?))).collect();
     let Some(record) = record else {
         return match nodes.iter().cloned().collect::<Option<Vec<_>>>() {
@@ -104,7 +105,7 @@ pub(super) fn next(record: Option<&Record>, nodes: &[Option<NodeStatus>], defaul
         };
     };
     if answers.iter().any(|node| node.cluster_id.is_some()) {
-        // A node that was given its place proves that forming was begun, one that serves that it was done.
+        // A node with a cluster id proves that forming has begun; a serving node proves that it has finished.
         return match record.formed {
             true => Step::Formed,
             false if answers.iter().any(|node| node.phase == Phase::Serving) => Step::Agreed,

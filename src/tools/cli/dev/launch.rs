@@ -1,4 +1,4 @@
-//! How brokers are started, which is another crate's matter.
+//! The interface for starting brokers. Another crate implements it.
 
 use std::future::Future;
 
@@ -23,7 +23,7 @@ pub trait Launch {
 
 /// A broker that runs.
 pub trait LaunchedBroker: Send + 'static {
-    /// Returns when the broker ended by itself, with a sentence that says why. May be dropped and asked again.
+    /// Waits until the broker exits by itself, and returns the reason. The future may be dropped and the call repeated.
     fn ended(&mut self) -> impl Future<Output = String> + Send;
 
     /// Stops it.

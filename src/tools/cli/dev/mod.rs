@@ -27,7 +27,7 @@
 //! | `reconciler.rs` | a step closer to what the file asks for, again and again |
 //! | `conditions.rs`, `report.rs` | what is so, and how it is printed |
 //!
-//! Invariants: what was formed is never formed again; a file that is wrong changes nothing; nothing listens but on the
+//! Invariants: a cluster is never formed twice; an invalid file changes nothing; everything listens only on the
 //! loopback.
 
 mod arguments;

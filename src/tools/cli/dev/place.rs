@@ -1,4 +1,4 @@
-//! The data directory of one cluster: one owner at a time, files that are whole or not there.
+//! The data directory of one cluster. It has one owner at a time, and files are written atomically.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -19,25 +19,25 @@ pub(crate) struct DataDirectory {
 /// Why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    /// Another process has it.
+    /// Another process has locked it.
     #[error("{path} is used by another ferrymq dev{}; stop it, or give another --data-dir", process.as_ref().map(|process| format!(" (process {process})")).unwrap_or_default())]
     InUse {
         /// The directory.
         path: PathBuf,
-        /// Who has it, where that is known.
+        /// The id of that process, if known.
         process: Option<String>,
     },
     /// A file or directory cannot be read or written.
     #[error("cannot {what} {path}: {source}")]
     File {
-        /// What was tried.
+        /// The failed operation.
         what: &'static str,
-        /// With which file.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file is not what was written there.
+    /// A file is corrupt.
     #[error("{path} is damaged: {reason}; put it back from a copy, or remove {} to begin anew without its messages", path.parent().unwrap_or(path).display())]
     Damaged {
         /// The file.
@@ -48,7 +48,7 @@ pub enum PlaceError {
 }
 
 impl DataDirectory {
-    /// Makes the directory of a cluster where it is not there, and takes it.
+    /// Creates the directory of `cluster` if needed, and locks it.
     ///
     /// # Errors
     ///
@@ -56,7 +56,7 @@ impl DataDirectory {
     pub(crate) fn take(data_dir: &Path, cluster: &str) -> Result<Self, PlaceError> {
         let root = data_dir.join(cluster);
         fs::create_dir_all(&root).map_err(failed("make", &root))?;
-        // Brokers get it as it is: it must not depend on where the process is.
+        // Brokers get this path unchanged, so it must not depend on the working directory.
         let root = fs::canonicalize(&root).map_err(failed("find", &root))?;
         let path = root.join("lock");
         let mut lock = OpenOptions::new()
@@ -70,7 +70,8 @@ impl DataDirectory {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut process = String::new();
-                // Only for the sentence: whoever has it writes its number there, and may not have done so yet.
+                // Only for the error message. The lock's holder writes its process id there, but may not have done so
+                // yet.
                 let _ = lock.read_to_string(&mut process);
                 let process = Some(process.trim().to_owned()).filter(|process| !process.is_empty());
                 return Err(PlaceError::InUse { path: root, process });
@@ -87,12 +88,12 @@ impl DataDirectory {
         &self.root
     }
 
-    /// A path within.
+    /// Returns the path of `name` in the directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
 
-    /// The file with the token that the brokers and dev share, made at the first start. Gives its path and the token.
+    /// Returns the path and content of the token file that the brokers and dev share. Creates it at the first start.
     ///
     /// # Errors
     ///
@@ -111,11 +112,11 @@ impl DataDirectory {
         }
     }
 
-    /// What was written under this name, where anything was.
+    /// Reads the value in the file `name`, if that exists.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`]; what cannot be read is never taken for nothing.
+    /// [`PlaceError`]. An unreadable file is never treated as missing.
     pub(super) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, PlaceError> {
         let path = self.path(name);
         match fs::read(&path) {
@@ -127,7 +128,8 @@ impl DataDirectory {
         }
     }
 
-    /// Writes a value under this name. When this returns it is on the disk; when the process dies before, the old one is.
+    /// Writes `value` to the file `name`. It is on disk when this returns; if the process dies earlier, the old value
+    /// remains.
     ///
     /// # Errors
     ///
@@ -160,7 +162,7 @@ impl DataDirectory {
         file.write_all(bytes).map_err(failed("write", &new))?;
         file.sync_all().map_err(failed("sync", &new))?;
         fs::rename(&new, &path).map_err(failed("write", &path))?;
-        // The new name is on the disk only with its directory.
+        // The rename is only durable once the directory is synced.
         let directory = path.parent().unwrap_or(&self.root);
         File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed("sync", directory))
     }

@@ -31,10 +31,10 @@ pub enum PortError {
     /// No broker at all.
     #[error("spec.replicas: there is nothing to run, as it is 0; say how many brokers dev is to run")]
     NoBrokers,
-    /// The base port is none.
+    /// The base port is invalid.
     #[error("--base-port {base} does not do; it must be divisible by 10, at least 1030 and at most {}", most_base(*listeners))]
     Base {
-        /// What was given.
+        /// The given port.
         base: u16,
         /// How many listeners there are.
         listeners: usize,
@@ -46,19 +46,19 @@ pub enum PortError {
     Clash {
         /// The port.
         port: u16,
-        /// Who would have it.
+        /// Its first use.
         one: String,
-        /// Who would have it too.
+        /// Its second use.
         other: String,
     },
-    /// Somebody listens there already.
+    /// The port is already in use.
     #[error("port {port} ({of}) cannot be listened at: {reason}; stop what has it, or give another --base-port")]
     Taken {
         /// The port.
         port: u16,
         /// What it is for.
         of: String,
-        /// What the system says.
+        /// The operating system's error.
         reason: String,
     },
 }
@@ -70,7 +70,7 @@ fn most_base(listeners: usize) -> u16 {
 }
 
 impl Ports {
-    /// The ports of a cluster of so many brokers.
+    /// Assigns the ports for a cluster of `brokers` brokers.
     ///
     /// # Errors
     ///
@@ -117,13 +117,13 @@ impl Ports {
         format!("127.0.0.1:{}", above(self.admin, ordinal))
     }
 
-    /// Link address of every broker, with `{ordinal}` in its place.
+    /// Returns the peer address of the brokers, with `{ordinal}` as a placeholder.
     pub(super) fn link(&self) -> String {
         format!("127.0.0.1:{}{{ordinal}}", self.link / 10)
     }
 
-    /// Checks that nobody listens at any of the ports. Brokers find out by themselves as well; here it is said with what
-    /// the port is for, and before anything is started.
+    /// Checks that all ports are free. The brokers would notice too, but this error names the port's purpose and comes
+    /// before anything is started.
     ///
     /// # Errors
     ///

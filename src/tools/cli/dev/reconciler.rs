@@ -1,5 +1,5 @@
-//! A step closer to what the file asks for, again and again. May be stopped anywhere and begun anew: what must be known
-//! later is recorded before it is done.
+//! Reconciles the cluster with the file, step by step. It can be stopped at any point and restarted, because it records
+//! what it needs later before it acts.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ use crate::told::told;
 /// Forming waits for all members to be on disk.
 const FORM_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What was refused is tried again after this long.
+/// The delay before a refused request is retried.
 pub(super) const TRY_AGAIN: Duration = Duration::from_secs(2);
 
 /// Plays the operator's part for one cluster.
@@ -41,33 +41,33 @@ pub(super) struct Reconciler {
     wanted: Vec<CheckedTopic>,
     users: Users,
     hosts: VirtualHosts,
-    /// What came of the topics that are wanted, by resource.
+    /// The last declaration attempt for each desired topic, by resource.
     outcomes: BTreeMap<String, Attempt>,
-    /// Why topics that are to go are still there, by resource and name.
+    /// Why the removal of a topic failed, by resource and name.
     going: BTreeMap<(String, String), AdminError>,
 }
 
-/// What came of a declaration.
+/// A declaration and its outcome.
 struct Attempt {
     declaration: TopicDeclaration,
     at: Instant,
     outcome: Result<TopicView, AdminError>,
 }
 
-/// What was so at the end of a step.
+/// The state observed at the end of a pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seen {
-    /// What each broker says of itself, by ordinal, where it answers.
+    /// The status of each broker that answers, by ordinal.
     pub(super) nodes: Vec<Option<NodeStatus>>,
     pub(super) conditions: Vec<Condition>,
 }
 
 impl Reconciler {
-    /// For the cluster that was recorded in this place, or will be.
+    /// Creates the reconciler for the cluster that is or will be recorded in `place`.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where a record is there and cannot be read.
+    /// [`PlaceError`] if a record exists but cannot be read.
     pub(super) fn new(
         cluster: String,
         place: DataDirectory,
@@ -89,7 +89,7 @@ impl Reconciler {
         })
     }
 
-    /// The topics that are recorded: those that are wanted, and those that are still to be taken away.
+    /// Returns the recorded topics: the desired ones and those that await removal.
     pub(super) fn declared(&self) -> &[Declared] {
         &self.declared
     }
@@ -99,7 +99,7 @@ impl Reconciler {
         self.users.declared()
     }
 
-    /// From now on these virtual hosts, topics and users are wanted, and those that were wanted before are not.
+    /// Replaces the desired virtual hosts, topics and users.
     ///
     /// # Errors
     ///
@@ -122,11 +122,11 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Does what is to be done next, and says how it is then.
+    /// Runs one reconciliation pass and returns the resulting state.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where something that had to be recorded first could not be.
+    /// [`PlaceError`] if a record that must precede an action cannot be written.
     pub(super) async fn pass(&mut self) -> Result<Seen, PlaceError> {
         let nodes = self.nodes().await;
         let (step, refused) = self.form(&nodes).await?;
@@ -157,7 +157,7 @@ impl Reconciler {
         conditions.extend(self.hosts.condition(&self.cluster));
         for topic in &self.wanted {
             let resource = topic.full_name();
-            // What came of it once says nothing any more where the cluster does not answer.
+            // An earlier outcome is stale if the cluster does not answer.
             let outcome = self.outcomes.get(&resource).filter(|_| status.is_some()).map(|attempt| &attempt.outcome);
             conditions.push(conditions::of_topic(&resource, outcome, unreachable.as_deref()));
         }
@@ -184,7 +184,7 @@ impl Reconciler {
         nodes
     }
 
-    /// Goes on with the formation, and gives where it stands, and why it was refused.
+    /// Advances the formation. Returns the current step, and the reason if it was refused.
     async fn form(&mut self, nodes: &[Option<NodeStatus>]) -> Result<(Step, Option<String>), PlaceError> {
         loop {
             let step = formation::next(self.record.as_ref(), nodes, self.default_mirrors);
@@ -222,18 +222,18 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Takes away and declares what is to be, and gives how the cluster is.
+    /// Removes and declares topics as needed, and returns the cluster's status.
     async fn topics(&mut self, client: &Client) -> Result<Result<ClusterStatus, CallError>, PlaceError> {
         let views = match client.topics().await {
             Ok(list) => list.topics,
             Err(error) => return Ok(Err(error)),
         };
-        // First those that go: one that comes may have their name.
+        // Remove first, because a new topic may reuse the name of a removed one.
         self.remove(client).await?;
         let brokers = u8::try_from(self.clients.len()).unwrap_or(u8::MAX);
         for topic in &self.wanted {
             let mut declaration = topics::declaration(topic);
-            // The file may name more brokers than the cluster was formed with, and is told so. None will come in.
+            // The file may ask for more brokers than the cluster was formed with. That is reported, and none will join.
             declaration.mirrors = declaration.mirrors.map(|mirrors| mirrors.min(brokers));
             let resource = topic.full_name();
             let view = views.iter().find(|view| view.declaration == declaration);

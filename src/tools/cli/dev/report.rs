@@ -1,4 +1,4 @@
-//! What is so, as people read it.
+//! Formats the current state for people.
 
 use std::fmt;
 
@@ -13,13 +13,13 @@ pub(super) struct Report {
     pub(super) conditions: Vec<Condition>,
     /// What is wrong with the file, and what it asks for that is not done.
     pub(super) notes: Vec<String>,
-    /// How to ask more.
+    /// The configuration file to pass to `ctl` for more details.
     pub(super) configuration: String,
-    /// Whom clients are to trust at listeners with TLS: a file.
+    /// The CA file that clients should trust for TLS listeners.
     pub(super) authority: Option<String>,
 }
 
-/// A broker: where it is, and how.
+/// A broker's addresses and state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BrokerLine {
     pub(super) name: String,

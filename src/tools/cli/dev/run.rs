@@ -1,4 +1,4 @@
-//! From the start to the clean stop.
+//! Runs dev from startup to a clean shutdown.
 
 use std::{
     future::Future,
@@ -25,13 +25,13 @@ use super::{
     watch::{self, Look, Watch},
 };
 
-/// Memory beyond which publishers wait, where the file says nothing: all brokers share one process.
+/// The default memory threshold for backpressure. It covers all brokers, which share one process.
 const MEMORY: u64 = 2 << 30;
 
-/// What changes all the time is shown this often.
+/// A report that keeps changing is printed at this interval.
 const SHOW_AT_LEAST: Duration = Duration::from_secs(2);
 
-/// Why dev does not run, or does not run any more.
+/// Why dev failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
     /// The file cannot be read.
@@ -39,10 +39,10 @@ pub enum DevError {
     File {
         /// The file.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
-    /// The file asks for nothing that can be run.
+    /// The file cannot be run.
     #[error(transparent)]
     Desired(#[from] DesiredError),
     /// Brokers cannot listen.
@@ -54,7 +54,7 @@ pub enum DevError {
     /// There is no certificate for listeners with TLS.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
-    /// The token is none.
+    /// The token is invalid.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A broker does not start.
@@ -62,7 +62,7 @@ pub enum DevError {
     Start {
         /// Its name.
         broker: String,
-        /// Why not.
+        /// The cause.
         why: String,
     },
     /// A broker ended by itself. The others were stopped.
@@ -70,7 +70,7 @@ pub enum DevError {
     Ended {
         /// Its name.
         broker: String,
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
@@ -96,7 +96,7 @@ pub async fn run<L: Launch>(
     let declared: Vec<Declared> = place.read(topics::FILE)?.unwrap_or_default();
     desired.check_against(&declared, &file)?;
     desired.check_against_users(&Users::new(&place)?.declared(), &file)?;
-    // What was formed stays as it is, whatever the file says by now.
+    // A formed cluster keeps its size and default mirrors, whatever the file says now.
     let record: Option<Record> = place.read(Record::FILE)?;
     let members = record.as_ref().and_then(|record| u32::try_from(record.members.len()).ok());
     let brokers = members.unwrap_or(cluster.replicas);
@@ -148,7 +148,8 @@ pub async fn run<L: Launch>(
         last: None,
     };
     let mut reconciler = Reconciler::new(cluster.name.clone(), place, clients, mirrors)?;
-    // There is no last good state yet: a reconciler that wants nothing takes away all that is recorded.
+    // There is no last good state yet, and a reconciler without a desired state would remove everything that is
+    // recorded.
     reconciler.want(&desired)?;
 
     let mut stop = pin!(stop);
@@ -175,7 +176,7 @@ pub async fn run<L: Launch>(
     ended
 }
 
-/// Done when the process is asked to stop: Ctrl-C, or the signal to terminate.
+/// Completes when the process receives Ctrl-C or SIGTERM.
 pub async fn asked_to_stop() {
     let interrupt = async {
         if tokio::signal::ctrl_c().await.is_err() {
@@ -196,7 +197,7 @@ pub async fn asked_to_stop() {
     interrupt.await;
 }
 
-/// What goes on while the brokers run.
+/// The state of the main loop while the brokers run.
 struct Supervision {
     reconciler: Reconciler,
     screen: Screen,
@@ -205,7 +206,7 @@ struct Supervision {
     /// What the cluster was formed with.
     brokers: u32,
     mirrors: u8,
-    /// What is to be said of the file.
+    /// Notes about the file, for the report.
     notes: Vec<String>,
 }
 
@@ -239,7 +240,8 @@ impl Supervision {
             if let Some(desired) = wanted.take() {
                 let notes = desired::not_done(&started_as, self.brokers, self.mirrors, &desired.cluster);
                 let other = desired.cluster.name != started_as.name;
-                // Topics and users of another cluster are none of this one's, and this one's are not gone.
+                // If the file describes another cluster, neither declare its topics and users nor remove this
+                // cluster's.
                 match if other { Ok(()) } else { self.reconciler.want(&desired) } {
                     Ok(()) => {
                         self.notes = notes.into_iter().chain(desired.passed_over.iter().cloned()).collect();
@@ -268,13 +270,13 @@ impl Supervision {
         Ok(desired)
     }
 
-    /// Says what is wrong, once, and goes on with what was good.
+    /// Reports the problem once, and keeps the last good state.
     fn keep(&mut self, wrong: String) {
         self.notes = vec![format!("{wrong} (the last good state keeps running)")];
     }
 }
 
-/// What was shown, and what is to be.
+/// Prints reports, and remembers the last one printed.
 struct Screen {
     cluster: String,
     lines: Vec<BrokerLine>,
@@ -285,8 +287,8 @@ struct Screen {
 }
 
 impl Screen {
-    /// Shows what is so where it differs from what was shown: at once where somebody waits for it, else when it stays
-    /// so for a moment, and not more often than one can read.
+    /// Prints the report if it differs from the last one printed: at once if the user is waiting for it, otherwise once
+    /// it is briefly stable, and not faster than a person can read.
     fn show(&mut self, seen: Seen, notes: &[String], now: bool, out: &mut (dyn Write + Send)) {
         let phase = |node: Option<ferrymq_admin_api::NodeStatus>| match node {
             Some(node) => format!("{:?}", node.phase),
@@ -316,7 +318,8 @@ impl Screen {
     }
 }
 
-/// Memory beyond which publishers wait. The file says it of one broker, but each of them measures the process, with all in it.
+/// Returns the memory threshold for backpressure. The file sets it per broker, but each broker measures the whole
+/// shared process.
 fn high_water(of_one: Option<u64>, brokers: u32) -> u64 {
     of_one.map_or(MEMORY, |bytes| bytes.saturating_mul(u64::from(brokers)))
 }
@@ -337,7 +340,7 @@ fn line(configuration: &Configuration, ordinal: u32) -> BrokerLine {
     }
 }
 
-/// Nobody may be listening any more; the cluster runs all the same.
+/// Writes `text` to `out`. The cluster keeps running even if the output is closed.
 fn say(out: &mut (dyn Write + Send), text: &str) {
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
         tracing::debug!("nobody reads what dev says any more");

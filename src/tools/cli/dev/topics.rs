@@ -1,4 +1,4 @@
-//! Topics as they are declared, and taken away when they are gone from the file.
+//! Declares topics, and removes them when they are gone from the file.
 
 use ferrymq_admin_api::{Owner, TopicDeclaration, TopicRemoval};
 use ferrymq_api::{CheckedTopic, DeletionPolicy};
@@ -7,25 +7,26 @@ use serde::{Deserialize, Serialize};
 /// The name of the record's file.
 pub(super) const FILE: &str = "topics.json";
 
-/// A topic that was declared: what is needed to take it away when the file does not say anything of it any more.
+/// The record of a declared topic, with the data needed to remove it once it is gone from the file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Declared {
-    /// Namespace and name of its resource; what is shown, and what it is owned by.
+    /// The namespace and name of its resource, used for display and as its owner.
     pub(super) resource: String,
     /// Its virtual host.
     pub(super) virtual_host: String,
     /// Its name.
     pub(super) name: String,
-    /// What becomes of it.
+    /// What happens to it when its resource is removed.
     pub(super) deletion_policy: DeletionPolicy,
-    /// The names of its queues as the file had them last, which brokers may not have taken; none in a record of an earlier version.
+    /// Its queue names as last seen in the file, which the brokers may not have accepted. `None` in a record of an
+    /// earlier version.
     #[serde(default)]
     pub(super) queues: Option<Vec<String>>,
 }
 
 impl Declared {
-    /// What is recorded of a topic.
+    /// Returns the record for `topic`.
     pub(super) fn of(topic: &CheckedTopic) -> Self {
         Self {
             resource: topic.full_name(),
@@ -41,7 +42,7 @@ impl Declared {
         (&self.resource, &self.virtual_host, &self.name) == (&other.resource, &other.virtual_host, &other.name)
     }
 
-    /// How it is taken away.
+    /// Returns the request that removes the topic.
     pub(super) fn removal(&self) -> TopicRemoval {
         TopicRemoval {
             virtual_host: self.virtual_host.clone(),
@@ -54,23 +55,23 @@ impl Declared {
     }
 }
 
-/// How a topic is declared.
+/// Returns the request that declares `topic`.
 pub(super) fn declaration(topic: &CheckedTopic) -> TopicDeclaration {
     let resource = topic.full_name();
     TopicDeclaration { owner: Owner { uid: owner_uid(&resource), name: resource }, ..topic.declaration() }
 }
 
-/// A file gives its resources no uid; their names do, because a file has one of each.
+/// Resources in a file have no uid. Their names serve instead, because they are unique in the file.
 pub(super) fn owner_uid(resource: &str) -> String {
     format!("dev/{resource}")
 }
 
-/// What is recorded before the file's topics are declared: all of them, and those that are to be taken away.
+/// Returns the records to save before the file's topics are declared: all of those topics, and the ones to remove.
 pub(super) fn recorded(before: &[Declared], wanted: &[CheckedTopic]) -> Vec<Declared> {
     let wanted: Vec<_> = wanted.iter().map(Declared::of).collect();
     let mut going = gone(before, &wanted);
-    // Its policy is for the end of its resource. This is an edit, of the topic's name or of the namespace, by which Kubernetes
-    // deletes nothing: it must cost no messages.
+    // The deletion policy applies when a resource is deleted. Here only the topic's name or the namespace was edited,
+    // for which Kubernetes deletes nothing, so no messages may be lost.
     let is_wanted =
         |old: &Declared| wanted.iter().any(|new| new.resource.rsplit('/').next() == old.resource.rsplit('/').next());
     for renamed in going.iter_mut().filter(|old| is_wanted(old)) {

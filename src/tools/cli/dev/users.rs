@@ -1,5 +1,5 @@
-//! Users as they are declared, and taken away when they are gone from the file. Each gets a password of its own, which is
-//! kept beside the data: Secrets are Kubernetes' matter.
+//! Declares users, and removes them when they are gone from the file. Each gets its own password, which is stored in
+//! the data directory because only Kubernetes has Secrets.
 
 use std::{
     collections::BTreeMap,
@@ -23,10 +23,10 @@ use super::{
 /// The name of the record's file.
 pub(super) const FILE: &str = "users.json";
 
-/// What was refused is tried again after this long.
+/// The delay before a refused request is retried.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
 
-/// A user that was declared, or is to be: its password, and what is needed to take it away.
+/// The record of a user that is or will be declared: its password, and the data needed to remove it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Recorded {
@@ -35,9 +35,9 @@ struct Recorded {
     /// The name that it logs in with.
     name: String,
     password: String,
-    /// Tells this password from another one.
+    /// Identifies this version of the password.
     password_version: String,
-    /// It goes when it is gone from the file.
+    /// Whether to delete the user once it is gone from the file.
     delete: bool,
 }
 
@@ -45,20 +45,20 @@ struct Recorded {
 pub(super) struct Users {
     recorded: Vec<Recorded>,
     wanted: Vec<CheckedUser>,
-    /// Why those that are wanted are not there, and when that was tried, by resource.
+    /// When and why the declaration of a desired user failed, by resource.
     refused: BTreeMap<String, (Instant, AdminError)>,
-    /// Those that are wanted and there, by resource.
+    /// The desired users that exist, by resource.
     there: BTreeMap<String, UserDeclared>,
-    /// Why users that are to go are still there, by name.
+    /// Why the removal of a user failed, by name.
     going: BTreeMap<String, AdminError>,
 }
 
 impl Users {
-    /// Those that were recorded in this place.
+    /// Loads the users recorded in `place`.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where a record is there and cannot be read.
+    /// [`PlaceError`] if a record exists but cannot be read.
     pub(super) fn new(place: &DataDirectory) -> Result<Self, PlaceError> {
         Ok(Self {
             recorded: place.read(FILE)?.unwrap_or_default(),
@@ -69,16 +69,16 @@ impl Users {
         })
     }
 
-    /// Namespace and name of the resources of those that are recorded: wanted, or still to be taken away.
+    /// Returns the resource namespace and name of each recorded user, whether desired or awaiting removal.
     pub(super) fn declared(&self) -> Vec<&str> {
         self.recorded.iter().map(|recorded| recorded.resource.as_str()).collect()
     }
 
-    /// From now on these are wanted, and those that were wanted before are not.
+    /// Replaces the desired users.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where that cannot be recorded; then nothing has changed.
+    /// [`PlaceError`] if the record cannot be written. Nothing has changed then.
     pub(super) fn want(&mut self, place: &DataDirectory, wanted: Vec<CheckedUser>) -> Result<(), PlaceError> {
         let recorded = recorded(&self.recorded, &wanted);
         if recorded != self.recorded {
@@ -92,11 +92,11 @@ impl Users {
         Ok(())
     }
 
-    /// Takes away and declares what is to be.
+    /// Removes and declares users as needed.
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where what became of it cannot be recorded.
+    /// [`PlaceError`] if the result cannot be recorded.
     pub(super) async fn pass(
         &mut self,
         place: &DataDirectory,
@@ -154,7 +154,7 @@ impl Users {
         Ok(())
     }
 
-    /// How each of them is. Where the cluster does not answer, what it said once says nothing any more.
+    /// Returns the condition of each user. If the cluster does not answer, earlier results are stale and ignored.
     pub(super) fn conditions(&self, answers: bool, unreachable: Option<&str>) -> Vec<Condition> {
         let condition = |resource: &str, (holds, reason, message)| Condition {
             resource: format!("user/{}", resource.strip_prefix("default/").unwrap_or(resource)),
@@ -192,7 +192,7 @@ impl Recorded {
     }
 }
 
-/// What is recorded before the file's users are declared: all of them, and those that are to be taken away.
+/// Returns the records to save before the file's users are declared: all of those users, and the ones to remove.
 fn recorded(before: &[Recorded], wanted: &[CheckedUser]) -> Vec<Recorded> {
     let mut all: Vec<Recorded> =
         before.iter().filter(|old| !wanted.iter().any(|user| old.is_of(user))).cloned().collect();
@@ -219,7 +219,7 @@ fn declaration(user: &CheckedUser, recorded: &Recorded) -> UserDeclaration {
     UserDeclaration { owner, ..user.declaration(&recorded.password, &recorded.password_version) }
 }
 
-/// As a broker says it of a user that is as it is wanted.
+/// Returns what a broker reports for `user` when it is in the desired state.
 fn wanted(user: &CheckedUser, recorded: &Recorded) -> UserDeclared {
     declaration(user, recorded).declared()
 }

@@ -1,4 +1,4 @@
-//! Puts `spec.virtualHosts` to the brokers.
+//! Sends `spec.virtualHosts` to the brokers.
 
 use std::time::Instant;
 
@@ -17,9 +17,9 @@ const FILE: &str = "virtual-hosts.json";
 /// The virtual hosts and policies of one cluster.
 #[derive(Default)]
 pub(super) struct VirtualHosts {
-    /// None where the file has never named any.
+    /// `None` if the file has never named any.
     wanted: Option<VirtualHostSet>,
-    /// When that was last put, and the result.
+    /// When `wanted` was last sent, and the result.
     attempt: Option<(Instant, Result<(), AdminError>)>,
 }
 
@@ -36,7 +36,7 @@ impl VirtualHosts {
         Ok(())
     }
 
-    /// Puts the set until it is taken. Once is enough, as the brokers refuse single changes of it.
+    /// Sends the set until it is accepted. Once is enough, because the brokers refuse individual changes to it.
     pub(super) async fn pass(&mut self, client: &Client) {
         let is_due = self.attempt.as_ref().is_none_or(|(at, result)| result.is_err() && at.elapsed() >= TRY_AGAIN);
         if is_due && let Some(set) = &self.wanted {

@@ -1,21 +1,21 @@
-//! The file, and when it was saved anew.
+//! Watches the file for changes.
 
 use std::{io, path::PathBuf};
 
-/// How often the file is looked at.
+/// The interval for polling the file.
 pub(super) const EVERY: std::time::Duration = std::time::Duration::from_millis(300);
 
-/// Looks at a file again and again.
+/// Polls a file.
 #[derive(Debug)]
 pub(super) struct Watch {
     path: PathBuf,
-    /// What was told last.
+    /// The state last reported.
     told: Look,
-    /// What was seen last, told or not.
+    /// The state last seen, whether reported or not.
     seen: Look,
 }
 
-/// What the file was like.
+/// The result of reading the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Look {
     /// Its text.
@@ -30,9 +30,9 @@ impl Watch {
         Self { path, told: Look::Text(text.clone()), seen: Look::Text(text) }
     }
 
-    /// What the file is like now, where that differs from what was told before, and was so at the last look already: an
-    /// editor empties a file before it fills it, or puts another one in its place, and half a file may be good YAML that
-    /// lacks the topics at its end.
+    /// Returns the file's state if it differs from the one last reported and is unchanged since the previous poll. An
+    /// editor truncates a file before writing it, or replaces it, and half a file may be valid YAML that lacks its last
+    /// topics.
     pub(super) async fn look(&mut self) -> Option<Look> {
         let now = match tokio::fs::read(&self.path).await.and_then(text) {
             Ok(text) => Look::Text(text),

@@ -1,4 +1,4 @@
-//! The resources of clusters, and a broker that answers.
+//! Access to the Kubernetes resources of clusters, and to a responding broker.
 
 use std::time::Duration;
 
@@ -21,19 +21,19 @@ use crate::mq::{
 };
 use crate::told::told;
 
-/// The label with a cluster's name, of all that it has.
+/// The label that holds a cluster's name on all of its objects.
 const CLUSTER_LABEL: &str = "ferrymq.io/cluster";
 
 /// The longest that a call to the API server may take.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What the API server has of clusters in one namespace.
+/// Reads the resources of clusters in one namespace from the API server.
 pub(crate) struct Access {
     client: Client,
     pub(crate) namespace: String,
 }
 
-/// A broker that answered, for as long as this is kept.
+/// A connection to a broker, usable until this is dropped.
 pub(crate) struct Broker {
     /// Its admin API.
     pub(crate) client: AdminClient,
@@ -64,7 +64,7 @@ impl Access {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// A cluster, as its resource is now.
+    /// Returns the current resource of the cluster `name`.
     pub(crate) async fn cluster(&self, name: &str) -> Result<MessageQueue, PluginError> {
         let found = self.api::<MessageQueue>().get_opt(name).await;
         let found = found.map_err(|error| PluginError::read(format!("MessageQueue {name}"), &error))?;
@@ -108,7 +108,7 @@ impl Access {
         }
     }
 
-    /// The pods of a cluster, by their names.
+    /// Returns the pods of `cluster`, sorted by name.
     pub(crate) async fn pods(&self, cluster: &str) -> Result<Vec<Pod>, PluginError> {
         let mut pods = self.of_cluster::<Pod>("pods", cluster).await?;
         pods.sort_by_key(ResourceExt::name_any);
@@ -121,12 +121,12 @@ impl Access {
         let authority = self.secret(format!("{cluster}-internal-ca"), CA_FILE).await?;
         let trust = Trust::new(authority.as_bytes(), &format!("{cluster}-nodes.{}.svc", self.namespace))?;
         let forward = Forward::to(self.api::<Pod>(), pod, ADMIN_PORT).await?;
-        // The token is told to nobody who does not show a certificate of the cluster's own authority.
+        // The token is only sent to a server that presents a certificate from the cluster's own authority.
         let client = AdminClient::over_tls(&format!("https://{}", forward.address()), &token, &trust)?;
         Ok(Broker { client, _forward: forward })
     }
 
-    /// What a Secret has under a key, as text.
+    /// Returns the value of `key` in the Secret `name`, as text.
     async fn secret(&self, name: String, key: &str) -> Result<String, PluginError> {
         let found = self.api::<Secret>().get_opt(&name).await;
         let found = found.map_err(|error| PluginError::read(format!("Secret {name}"), &error))?;
@@ -138,7 +138,7 @@ impl Access {
         })
     }
 
-    /// A broker that serves, and what it says of its cluster.
+    /// Returns a serving broker and the cluster status that it reports.
     pub(crate) async fn any_broker(&self, cluster: &str) -> Result<(Broker, ClusterStatus), PluginError> {
         let mut reason = "it has no pod".to_owned();
         for pod in self.pods(cluster).await? {

@@ -1,4 +1,4 @@
-//! What is typed.
+//! The command-line arguments.
 
 use std::path::PathBuf;
 
@@ -88,7 +88,7 @@ pub enum Format {
 }
 
 impl Output {
-    /// What is to be printed, of which `draw` makes a picture.
+    /// Returns the output to print. `draw` renders the form for people.
     pub(crate) fn written<T: Serialize>(
         self,
         what: &T,

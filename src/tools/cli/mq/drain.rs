@@ -1,4 +1,4 @@
-//! A broker is emptied, or has its share again: as `ferrymq ctl drain`, from outside of the pods.
+//! Drains or undrains a broker, like `ferrymq ctl drain` but from outside the pods.
 
 use std::{io::Write, time::Duration};
 
@@ -11,13 +11,13 @@ use crate::mq::{
     write,
 };
 
-/// How often the brokers are asked how far it is.
+/// The interval for polling the progress.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// Empties a broker, and tells how far that is; ending this does not end that.
+/// Drains a broker and prints the progress. Interrupting the command does not stop the drain.
 pub(crate) async fn drain(access: &Access, broker: &str, out: &mut impl Write) -> Result<(), PluginError> {
     let (cluster, ordinal) = parts(broker)?;
-    // The operator would undo it at once: to it the spec is what is wanted.
+    // Unless paused, the operator would undo the drain at once to match the spec.
     if !access.cluster(cluster).await?.spec.paused {
         return Err(PluginError::NotPaused { broker: broker.to_owned(), cluster: cluster.to_owned() });
     }
@@ -47,13 +47,13 @@ pub(crate) async fn drain(access: &Access, broker: &str, out: &mut impl Write) -
     }
 }
 
-/// Lets a broker have its share again.
+/// Cancels a drain, so that the broker gets its share of shards again.
 pub(crate) async fn undrain(access: &Access, broker: &str, out: &mut impl Write) -> Result<(), PluginError> {
     tell(access, broker, false).await?;
     write(out, &format!("{broker} gets its share again\n"))
 }
 
-/// Tells the cluster what is to become of a broker; the broker that was told it.
+/// Asks the cluster to drain or undrain `broker`. Returns the broker that received the request.
 async fn tell(access: &Access, broker: &str, draining: bool) -> Result<Broker, PluginError> {
     let (cluster, ordinal) = parts(broker)?;
     access.cluster(cluster).await?;

@@ -1,4 +1,4 @@
-//! Why a command did not do what it should.
+//! Errors of `kubectl mq`.
 
 use std::{error::Error, io, path::PathBuf};
 
@@ -7,34 +7,34 @@ use ferrymq_tls::TrustError;
 
 use crate::told::told;
 
-/// Why a command did not do what it should. What it came from is part of the sentence: it is the last that is read.
+/// Why a command failed. The message includes the cause, because it is the last one that the user reads.
 #[derive(Debug, thiserror::Error)]
 pub enum PluginError {
-    /// There is no Kubernetes to ask.
+    /// No Kubernetes cluster is configured.
     #[error("no Kubernetes cluster is known: {0}; name one by KUBECONFIG or --context")]
     Kubeconfig(String),
-    /// It is not there.
+    /// An object does not exist.
     #[error("there is no {kind} {name} in namespace {namespace}; see `kubectl get mq -A`")]
     NotFound {
-        /// What kind.
+        /// Its kind.
         kind: &'static str,
         /// Its name.
         name: String,
-        /// Where.
+        /// Its namespace.
         namespace: String,
     },
     /// The API server did not answer, or refused.
     #[error("{what} cannot be read: {reason}")]
     Read {
-        /// What.
+        /// What was requested.
         what: String,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
-    /// That is no broker's name.
+    /// The name is not that of a broker's pod.
     #[error("'{0}' is no broker's pod: it should look like orders-2")]
     NotABroker(String),
-    /// The operator would undo it.
+    /// The cluster is not paused, so the operator would undo the drain.
     #[error(
         "the operator gives {broker} its share back, as spec.replicas asks for it; to empty it for a while, pause the cluster \
          first: kubectl patch mq/{cluster} --type=merge -p '{{\"spec\":{{\"paused\":true}}}}'; to have fewer brokers, lower replicas"
@@ -50,25 +50,25 @@ pub enum PluginError {
     Silent {
         /// The cluster.
         cluster: String,
-        /// What the last one said, or why it said nothing.
+        /// The error from the last broker tried.
         reason: String,
     },
     /// A broker refused.
     #[error("{0}")]
     Call(String),
-    /// The port on this machine cannot be had.
+    /// No local port can be bound.
     #[error("no port of this machine can be had to forward: {0}")]
     Listen(io::Error),
-    /// The token makes no client.
+    /// No client can be created with the token.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The authority of the cluster's own certificates cannot be used.
     #[error("the certificate in the Secret of the cluster's own authority cannot be used: {0}")]
     Trust(#[from] TrustError),
-    /// It cannot be written as JSON.
+    /// The output cannot be serialized as JSON.
     #[error("it cannot be written as JSON: {0}")]
     Json(serde_json::Error),
-    /// The output is gone.
+    /// The output cannot be written.
     #[error("cannot write: {0}")]
     Output(io::Error),
     /// The bundle cannot be written.
@@ -76,13 +76,13 @@ pub enum PluginError {
     Bundle {
         /// The file.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         reason: io::Error,
     },
 }
 
 impl PluginError {
-    /// Something of the API server that could not be read.
+    /// Returns the error for a failed read from the API server.
     pub(crate) fn read(what: impl Into<String>, error: &dyn Error) -> Self {
         Self::Read { what: what.into(), reason: told(error) }
     }

@@ -1,4 +1,4 @@
-//! A cluster's picture, again and again, until there is nothing to do.
+//! Redraws a cluster's status until there is nothing left to do.
 
 use std::{collections::BTreeMap, io::Write, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::mq::{
     write,
 };
 
-/// How often it is looked at.
+/// The polling interval.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Goes to the first column of the first line, and clears what is there.
@@ -29,7 +29,7 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
         let picture = if paint.is_on() {
             format!("{}{}", draw(&view, paint), emptied.draw())
         } else {
-            // Where nobody looks, a line that says something new is worth more than a picture.
+            // Without a terminal, one line per change is more useful than the full picture.
             line(&view, &emptied, paint)
         };
         if picture != shown {
@@ -38,26 +38,27 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
         }
         match &view.next {
             Next::Person(_) => return Ok(Ended::Stalled),
-            // Concerns fail no script that follows a rollout: a gap in the archive may be much older than that.
+            // Concerns must not fail a script that follows a rollout: a gap in the archive may be much older than the
+            // rollout.
             _ if is_over(&view, &emptied) => return Ok(Ended::Well),
             _ => tokio::time::sleep(EVERY).await,
         }
     }
 }
 
-/// A cluster that is paused moves shards none the less, where a broker is emptied; and whether one is, only brokers tell.
+/// A paused cluster still moves shards while a broker is draining, and only the brokers report whether one is.
 fn is_over(view: &View, emptied: &Emptied) -> bool {
     let may_be_under_way = view.untold && view.is_formed;
     view.is_settled() && !emptied.is_under_way() && !may_be_under_way
 }
 
 fn line(view: &View, emptied: &Emptied, paint: Paint) -> String {
-    // Those that are left at the end: on the way, most only repeat what goes on.
+    // Show only the concerns that remain at the end. Before that, most just repeat the progress.
     let left = if view.is_settled() { [not_known(view, paint), concerns(view, paint)].concat() } else { String::new() };
     format!("{left}{}/{}: {}\n{}", view.namespace, view.name, next(view, paint), emptied.draw())
 }
 
-/// Brokers that are being emptied: what each held when it was first seen so, and what it holds now.
+/// The replica counts of each draining broker: when it was first seen draining, and now.
 #[derive(Debug, Default)]
 struct Emptied(BTreeMap<String, (i32, i32)>);
 

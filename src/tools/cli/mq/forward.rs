@@ -1,4 +1,4 @@
-//! A pod's port, on this machine, for as long as it is wanted.
+//! Forwards a local port to a pod.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use crate::mq::PluginError;
 /// The port of a broker's admin API.
 pub(crate) const ADMIN_PORT: u16 = 7500;
 
-/// The most connections at a time.
+/// The maximum number of concurrent connections.
 const MOST: usize = 8;
 
 /// A pod's port, at an address of this machine that nobody else can reach. Closed when it is dropped.
@@ -31,7 +31,7 @@ impl Forward {
         Ok(Self { address, task })
     }
 
-    /// Where it is.
+    /// Returns the local address.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
@@ -43,7 +43,7 @@ impl Drop for Forward {
     }
 }
 
-/// Each connection is one to the pod; one that cannot be made is closed, which its client takes for a broken connection.
+/// Forwards each connection to the pod. If that fails, closes it, which the client sees as a broken connection.
 async fn serve(listener: TcpListener, pods: Api<Pod>, pod: String, port: u16) {
     let mut connections = JoinSet::new();
     while let Ok((socket, _)) = listener.accept().await {
@@ -57,6 +57,6 @@ async fn serve(listener: TcpListener, pods: Api<Pod>, pod: String, port: u16) {
 async fn carry(mut socket: TcpStream, pods: Api<Pod>, pod: String, port: u16) {
     let Ok(mut forwarder) = pods.portforward(&pod, &[port]).await else { return };
     let Some(mut stream) = forwarder.take_stream(port) else { return };
-    // Whoever ends first ends the other; neither is an error of anybody.
+    // The side that closes first ends the other. Neither case is an error.
     let _ = tokio::io::copy_bidirectional(&mut socket, &mut stream).await;
 }

@@ -1,4 +1,4 @@
-//! `kubectl mq`: what a person asks of a cluster, as a plugin of kubectl.
+//! `kubectl mq`: a kubectl plugin to inspect and operate a cluster.
 //!
 //! ```text
 //!   API server --resources--> Cluster (access.rs) --> View (view.rs) --> status.rs, topics.rs --> text, or JSON
@@ -6,7 +6,7 @@
 //!                                  +--port-forward (forward.rs)--> admin API of a broker --> drain.rs, bundle/
 //! ```
 //!
-//! kubectl runs the program `kubectl-mq` for `kubectl mq`: it is the one binary under that name.
+//! kubectl runs the program `kubectl-mq` for `kubectl mq`. That is the same binary under another name.
 //!
 //! | folder, file | what is in it |
 //! |---|---|
@@ -47,13 +47,13 @@ pub const PROGRAM: &str = "kubectl-mq";
 /// How a command ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
-    /// Well.
+    /// It succeeded.
     Well,
-    /// The cluster needs a person.
+    /// The cluster needs manual intervention.
     Stalled,
 }
 
-/// Does what was typed, and writes what is to be seen to `out`; `terminal` says whether a person looks at it.
+/// Runs the command and writes its output to `out`. `terminal` says whether `out` is a terminal.
 ///
 /// # Errors
 ///

@@ -7,7 +7,7 @@ use std::env;
 pub(crate) struct Paint(bool);
 
 impl Paint {
-    /// None where nobody looks, or where `NO_COLOR` says so (no-color.org).
+    /// Enables colours only on a terminal, and not if `NO_COLOR` forbids them (no-color.org).
     pub(crate) fn new(terminal: bool) -> Self {
         Self(terminal && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()))
     }
@@ -16,7 +16,7 @@ impl Paint {
     #[cfg(test)]
     pub(crate) const PLAIN: Self = Self(false);
 
-    /// Whether a person looks.
+    /// Returns whether terminal styling is enabled.
     pub(crate) fn is_on(self) -> bool {
         self.0
     }

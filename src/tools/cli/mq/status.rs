@@ -1,6 +1,6 @@
 //! A cluster as a picture. Pure.
 //!
-//! Each box is a shard that a broker holds: a full one where it leads it.
+//! Each box is a shard that a broker holds. The box is filled if the broker leads the shard.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::mq::{
     view::{BrokerView, Next, View},
 };
 
-/// The most boxes of one broker; beyond, each stands for several shards.
+/// The maximum number of boxes per broker. Beyond that, each box stands for several shards.
 const MOST_BOXES: i32 = 36;
 
 /// The width of a bar.
@@ -32,7 +32,7 @@ pub(crate) fn draw(view: &View, paint: Paint) -> String {
     text
 }
 
-/// The line that stands for the shards where nobody tells of them.
+/// Returns the line that replaces the shard summary if no broker reports on the shards.
 pub(crate) fn not_known(view: &View, paint: Paint) -> String {
     if !view.untold {
         return String::new();
@@ -41,7 +41,7 @@ pub(crate) fn not_known(view: &View, paint: Paint) -> String {
     format!("shards    {}: {why}\n", paint.warned("not known"))
 }
 
-/// What is not as it should be, a line each.
+/// Formats the unhealthy conditions, one per line.
 pub(crate) fn concerns(view: &View, paint: Paint) -> String {
     let mut text = String::new();
     for concern in &view.concerns {
@@ -135,7 +135,7 @@ pub(crate) fn next(view: &View, paint: Paint) -> String {
 /// How much of something is done, as a bar.
 pub(crate) fn bar(done: i32, of: i32) -> String {
     let (done, of) = (usize::try_from(done).unwrap_or_default(), usize::try_from(of).unwrap_or_default());
-    // What is not done in full never looks so.
+    // Round down, so that an incomplete bar never looks full.
     let full = if done >= of { BAR } else { done * BAR / of.max(1) };
     format!("[{}{}]", "#".repeat(full), "-".repeat(BAR - full))
 }

@@ -19,12 +19,12 @@ pub(crate) struct Row {
     /// Why it is not ready.
     pub(crate) message: String,
     pub(crate) queue: Option<String>,
-    /// None where it is not known: people delete what looks empty.
+    /// `None` rather than 0 if unknown, because people delete queues that look empty.
     pub(crate) messages: Option<i64>,
     pub(crate) consumers: Option<i32>,
     /// The number of the broker that leads it.
     pub(crate) leader: Option<i64>,
-    /// Those that are in force.
+    /// The effective attributes.
     pub(crate) attributes: BTreeMap<String, String>,
     pub(crate) policy: Option<String>,
     pub(crate) operator_policy: Option<String>,
@@ -40,7 +40,7 @@ impl Row {
         let condition = |kind: ConditionType| status.conditions.iter().find(|it| it.type_ == kind.as_str());
         let says = |kind: ConditionType, word: &str| condition(kind).is_some_and(|it| it.status == word);
         let is_ready = says(ConditionType::Ready, "True");
-        // While the operator is stuck, or has no word of the brokers, the status keeps what was counted last.
+        // While the operator is stalled or does not hear from the brokers, the status keeps the last counts.
         let is_current = !says(ConditionType::Stalled, "True") && !says(ConditionType::Replicated, "Unknown");
         let message = match condition(ConditionType::Ready) {
             _ if is_ready => String::new(),
@@ -64,7 +64,7 @@ impl Row {
             return vec![whole];
         }
         let row = |queue: ferrymq_api::TopicQueueStatus| {
-            // Only a leader counts: without one the status says 0.
+            // Only a leader counts messages and consumers. Without one, the status says 0.
             let leader = queue.leader.filter(|_| is_current);
             Self {
                 queue: Some(queue.name),

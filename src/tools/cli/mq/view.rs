@@ -1,4 +1,4 @@
-//! A cluster as its status has it, and what comes next. Pure.
+//! Derives a cluster's summary and next step from its status. Pure.
 
 use ferrymq_api::{ConditionType, MessageQueue, NodeState, Reason, ShardSummary, UpdatePlan};
 use kube::ResourceExt;
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::table::plain;
 
-/// A cluster, as somebody who asks for it wants to see it. Also what `-o json` prints: fields are only ever added.
+/// A cluster's summary for the user. `-o json` prints it too, so fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct View {
@@ -17,7 +17,8 @@ pub(crate) struct View {
     /// Brokers that serve.
     pub(crate) serving: i32,
     pub(crate) version: Option<String>,
-    /// No broker tells the operator how the shards are: what is counted is left out, and none is known to be emptied.
+    /// No broker reports the state of the shards to the operator. Counts are omitted, and no broker is known to be
+    /// draining.
     pub(crate) untold: bool,
     /// Its brokers have become a cluster, and so may hold shards.
     #[serde(skip)]
@@ -26,9 +27,9 @@ pub(crate) struct View {
     pub(crate) queues: Option<i64>,
     pub(crate) brokers: Vec<BrokerView>,
     pub(crate) shards: Option<ShardSummary>,
-    /// Restarts that are to come.
+    /// The pending restarts.
     pub(crate) plan: Option<UpdatePlan>,
-    /// Conditions that are not as they should be.
+    /// The unhealthy conditions.
     pub(crate) concerns: Vec<Concern>,
     /// What comes next, and who does it.
     pub(crate) next: Next,
@@ -41,15 +42,16 @@ pub(crate) struct BrokerView {
     pub(crate) name: String,
     pub(crate) zone: Option<String>,
     pub(crate) state: NodeState,
-    /// Shards that it leads. None where it is not known: people stop a broker that looks empty.
+    /// The number of shards that it leads. `None` rather than 0 if unknown, because people stop a broker that looks
+    /// empty.
     pub(crate) leaders: Option<i32>,
     /// Shards that it holds, likewise.
     pub(crate) replicas: Option<i32>,
-    /// How full its disk is, of a hundred.
+    /// Its disk usage in percent.
     pub(crate) disk_used_percent: Option<i32>,
 }
 
-/// A condition that is not as it should be.
+/// An unhealthy condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Concern {
     pub(crate) condition: String,
@@ -62,13 +64,13 @@ pub(crate) struct Concern {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "who", content = "what", rename_all = "camelCase")]
 pub(crate) enum Next {
-    /// Nobody has looked at the latest change yet.
+    /// The operator has not seen the latest change yet.
     Unseen(String),
     /// A person has to change something.
     Person(String),
-    /// The operator is on its way.
+    /// The operator is reconciling.
     Operator(String),
-    /// There is nothing to do now, but something that somebody may want to do, or that waits for its time.
+    /// Nothing is needed now, but an optional or scheduled step is pending.
     Choice(String),
     /// The operator has nothing to do, and waits for nobody; there may be concerns all the same.
     Nobody,
@@ -77,14 +79,14 @@ pub(crate) enum Next {
 impl View {
     pub(crate) fn of(cluster: &MessageQueue) -> Self {
         let mut cluster = cluster.clone();
-        // The last words of a container are among them.
+        // The messages may include a container's last output.
         for condition in cluster.status.iter_mut().flat_map(|status| &mut status.conditions) {
             condition.message = plain(&condition.message);
         }
         let cluster = &cluster;
         let status = cluster.status.clone().unwrap_or_default();
-        // The status keeps the sums that were counted last, but nothing of each broker. Where others have their counts, one
-        // without does not belong to the cluster, and holds nothing of it.
+        // The status keeps the last totals, but no counts per broker. If other brokers have counts, one without them is
+        // not a member of the cluster and holds no shards.
         let untold = !status.nodes.is_empty() && status.nodes.iter().all(|node| node.replicas.is_none());
         let told = |count: Option<i32>| (!untold).then_some(count.unwrap_or_default());
         let brokers = status.nodes.into_iter().map(|node| BrokerView {
@@ -113,14 +115,14 @@ impl View {
         }
     }
 
-    /// The operator has come as far as it goes by itself, and is not stalled.
+    /// Returns whether the operator has done all that it does by itself, and is not stalled.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self.next, Next::Nobody | Next::Choice(_))
     }
 }
 
-/// The conditions that are not as they should be; `Reconciling` is none, as it is what comes next; nor is `Serving`, as `Ready`
-/// says whether brokers are meant to serve.
+/// Returns the unhealthy conditions. Excludes `Reconciling`, which is shown as the next step, and `Serving`, because
+/// `Ready` says whether brokers are meant to serve.
 fn concerns(cluster: &MessageQueue) -> Vec<Concern> {
     let neither = [ConditionType::Reconciling, ConditionType::Serving].map(ConditionType::as_str);
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);

@@ -1,4 +1,4 @@
-//! Objects, read and checked one or two at a time.
+//! Reads and checks archive objects, one or two at a time.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use super::{
 
 /// Objects that are read ahead.
 const AHEAD: usize = 2;
-/// Between two lines that say how far it is.
+/// The interval between progress lines.
 const TELL_EVERY: Duration = Duration::from_secs(3);
 
-/// What was read, and what is wrong with it.
+/// Counts the objects read and collects their problems.
 pub(super) struct Checker {
     pub(super) archive: Archive,
     pub(super) findings: Vec<Finding>,
@@ -31,11 +31,11 @@ impl Checker {
         Self { archive, findings: Vec::new(), objects: 0, bytes: 0, told_at: Instant::now() }
     }
 
-    /// What was read of an object; what is wrong with it is noted.
+    /// Returns the content from `read`, or records a finding about `object`.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]: the archive cannot be looked at.
+    /// [`ArchiveError`] if the archive is inaccessible.
     pub(super) fn keep<T>(
         &mut self,
         object: &str,
@@ -59,11 +59,11 @@ impl Checker {
         }
     }
 
-    /// A listing; nothing where something in it is of another program, which is noted.
+    /// Returns the listing. If it contains another program's object, records a finding and returns `None`.
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]: the archive cannot be looked at.
+    /// [`ArchiveError`] if the archive is inaccessible.
     pub(super) fn listed<T>(&mut self, listed: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
         match listed {
             Ok(listed) => Ok(Some(listed)),
@@ -74,7 +74,7 @@ impl Checker {
         }
     }
 
-    /// A base and all of its parts.
+    /// Checks a base and all of its parts.
     pub(super) async fn base(&mut self, group: u32, id: &str) -> Result<Option<Base>, ArchiveError> {
         let archive = self.archive.clone();
         let name = archive.name_of_base(group, id);
@@ -108,8 +108,8 @@ impl Checker {
         Ok(())
     }
 
-    /// The parts of a shard's log that begin with these, from entry `next` on where that must be there. Gives the entry
-    /// behind the last; nothing where the last part could not be read.
+    /// Checks the parts of a shard's log that begin at the indexes `firsts`. If `next` is set, the log must be present
+    /// from that entry on. Returns the index after the last entry, or `None` if the last part could not be read.
     pub(super) async fn log(
         &mut self,
         group: u32,
@@ -126,7 +126,7 @@ impl Checker {
         let mut parts = Box::pin(stream::iter(firsts.iter().copied()).map(read).buffered(AHEAD));
         for (at, listed) in firsts.iter().copied().enumerate() {
             if lacking(&joined, gaps, listed).is_some() {
-                // Reads that are begun ahead would keep their turns at a directory meanwhile.
+                // Drop the read-aheads, which would otherwise hold their permits for a directory destination meanwhile.
                 let rest = firsts.get(at..).unwrap_or_default();
                 parts = Box::pin(stream::iter(rest.iter().copied()).map(read).buffered(AHEAD));
             }
@@ -140,7 +140,7 @@ impl Checker {
         Ok(joined.next())
     }
 
-    /// Goes on behind a part of a log; what is wrong with it, or is missing before it, is noted.
+    /// Advances past a log part. Records a finding if it is faulty or entries are missing before it.
     fn join(
         &mut self,
         group: u32,
@@ -167,14 +167,14 @@ impl Checker {
         Ok(())
     }
 
-    /// Entries of a log are not there.
+    /// Records that the log entries `from..before` are missing.
     pub(super) fn hole(&mut self, group: u32, from: u64, before: u64) {
         let why = format!("entries {from} to {} of the log of shard {group} are nowhere", before.saturating_sub(1));
         self.findings.push(Finding::missing(&self.archive.name_of_log(group, from), why));
     }
 }
 
-/// The entry that should come next, where that is before the next part that was listed.
+/// Returns the next expected index if it is below `listed`, the start of the next listed part.
 fn lacking(joined: &Joined, gaps: &Gaps, listed: u64) -> Option<u64> {
     joined.next().map(|next| gaps.behind(next)).filter(|next| *next < listed)
 }

@@ -1,4 +1,4 @@
-//! The clusters that an archive has something of.
+//! Finds the clusters in an archive.
 
 use std::cmp::Reverse;
 
@@ -6,19 +6,19 @@ use ferrymq_archive::{Archive, ArchiveError, ClusterRecord, DestinationError, Tr
 
 use super::BackupError;
 
-/// Folders between that of the archive and that of a cluster, at most: namespace, name and uid.
+/// The maximum depth of a cluster's folder in the archive: namespace, name and uid.
 const DEPTH: usize = 3;
 
 /// A cluster in an archive.
 #[derive(Debug, Clone)]
 pub(in crate::ctl) struct ArchivedCluster {
     pub(in crate::ctl) archive: Archive,
-    /// Whose it is, or why that cannot be read.
+    /// The record that identifies the cluster, or why it cannot be read.
     pub(super) record: Result<ClusterRecord, String>,
 }
 
 impl ArchivedCluster {
-    /// What those have in common that had the same namespace and name.
+    /// Returns the part of the folder that clusters with the same namespace and name share.
     pub(in crate::ctl) fn name(&self) -> &str {
         name_of(self.archive.cluster())
     }
@@ -35,8 +35,8 @@ fn name_of(folder: &str) -> &str {
     }
 }
 
-/// The clusters in the folder of an archive, or in all of it where it has none: by name, and of one name the newest first.
-/// One whose record cannot be read comes last, however old it is.
+/// Returns the clusters in the folder of `archive`, or in the whole archive if no folder is set. They are sorted by
+/// name, then newest first. A cluster with an unreadable record comes last, whatever its age.
 pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, BackupError> {
     let top = archive.cluster();
     let mut folders = vec![top.to_owned()];
@@ -46,7 +46,7 @@ pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, Backu
         for folder in std::mem::take(&mut folders) {
             let within = folders_in(archive, &folder).await?;
             let shards = format!("{folder}/shards");
-            // Further up it may be the folder of a `MessageQueue` of that name.
+            // At a higher level, this may be the folder of a `MessageQueue` named `shards`.
             if within.contains(&shards) && (deeper == 0 || has_a_shard(archive, &shards).await?) {
                 let archive = archive.of(&folder);
                 let record = match archive.cluster_record().await {
@@ -68,7 +68,7 @@ pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, Backu
     Ok(found)
 }
 
-/// The one cluster that is meant, and what is to be said where there are others of its name.
+/// Returns the one selected cluster, and a note to print if others have the same name.
 pub(in crate::ctl) async fn one(archive: &Archive) -> Result<(ArchivedCluster, Option<String>), BackupError> {
     let mut found = all(archive).await?;
     if found.is_empty() {
@@ -79,7 +79,7 @@ pub(in crate::ctl) async fn one(archive: &Archive) -> Result<(ArchivedCluster, O
     if names.len() > 1 {
         return Err(BackupError::Several { place: archive.destination().place().to_string(), there: names });
     }
-    // It may be the newest, and the brokers restore none of them by that name.
+    // A cluster with an unreadable record may be the newest, and the brokers would restore none of them by that name.
     if found.len() > 1
         && let Some(why) = found.iter().find_map(|it| it.record.clone().err())
     {
@@ -95,11 +95,11 @@ pub(in crate::ctl) async fn one(archive: &Archive) -> Result<(ArchivedCluster, O
     Ok((newest, note))
 }
 
-/// Whether one of the clusters that may be meant has a backup of this name: the brokers look into all of them.
+/// Checks that one of the matching clusters has the backup `name`. The brokers also search all of them.
 ///
 /// # Errors
 ///
-/// [`BackupError`]: none has, or the archive cannot be looked at.
+/// [`BackupError`] if none has it, or the archive is inaccessible.
 pub(in crate::ctl) async fn has_backup(archive: &Archive, name: &str) -> Result<(), BackupError> {
     let (mut there, mut cluster) = (Vec::new(), archive.cluster().to_owned());
     for found in all(archive).await? {
@@ -112,7 +112,7 @@ pub(in crate::ctl) async fn has_backup(archive: &Archive, name: &str) -> Result<
     Err(BackupError::NoBackup { cluster, name: name.to_owned(), there })
 }
 
-/// Why there is no cluster in the folder of an archive.
+/// Returns the error that explains why the folder of `archive` has no cluster.
 pub(super) async fn nothing(archive: &Archive) -> Result<BackupError, BackupError> {
     let place = archive.destination().place().to_string();
     let mut there: Vec<String> = all(&archive.of("")).await?.iter().map(|it| it.name().to_owned()).collect();
@@ -130,18 +130,18 @@ async fn folders_in(archive: &Archive, folder: &str) -> Result<Vec<String>, Dest
     }
 }
 
-/// Whether a folder in this one has a number for its name, as that of a shard has, and no uid.
+/// Returns whether a subfolder of `folder` is named by a number, like a shard's, rather than by a uid.
 async fn has_a_shard(archive: &Archive, folder: &str) -> Result<bool, DestinationError> {
     let within = folders_in(archive, folder).await?;
     Ok(within.iter().any(|it| it.rsplit_once('/').is_some_and(|(_, last)| last.parse::<u32>().is_ok())))
 }
 
-/// It has only the characters that the name of a namespace can have.
+/// Returns whether `folder` has only characters that are valid in a namespace name.
 fn may_be_namespace(folder: &str) -> bool {
     folder.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Something is wrong with this object, and others may be read.
+/// Returns whether `error` concerns a single object, so that others may still be readable.
 fn is_of_object(error: &ArchiveError) -> bool {
     error.is_lost() || matches!(error, ArchiveError::Object(_))
 }

@@ -1,4 +1,4 @@
-//! Why an archive cannot be looked at.
+//! Errors of inspecting an archive.
 
 use std::path::PathBuf;
 
@@ -7,38 +7,38 @@ use ferrymq_server::ArchiveOpenError;
 
 use crate::told::told;
 
-/// Why an archive cannot be looked at. What it came from is part of the sentence, because this is the last one that is read.
+/// Why an archive cannot be inspected. The message includes the cause, because it is the last one that the user reads.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// What was typed is no place.
+    /// `--archive` is not a valid location.
     #[error(
         "--archive {given} is no place: {reason}; give a directory, s3://bucket/prefix, gs://bucket/prefix or \
          azure://account/container/prefix"
     )]
     Place {
-        /// What was typed.
+        /// The given value.
         given: String,
         /// What is wrong with it.
         reason: &'static str,
     },
-    /// An option that goes with S3 only.
+    /// An option is only valid for S3.
     #[error("--{option} goes with s3:// only, and --archive is {given}; leave it out")]
     NotS3 {
         /// The option.
         option: &'static str,
-        /// What was typed as the archive.
+        /// The value of `--archive`.
         given: String,
     },
-    /// There are no secrets where they should be.
+    /// `--secrets` is not a directory.
     #[error("--secrets {path} is no directory; give the one that has the files in it")]
     Secrets {
-        /// What was typed.
+        /// The given path.
         path: PathBuf,
     },
-    /// It cannot be opened.
+    /// The archive cannot be opened.
     #[error("{0}")]
     Open(String),
-    /// There is nothing in it.
+    /// The archive is empty.
     #[error(
         "there is no archive of a cluster in {place}; look whether the brokers archive there, and under this prefix"
     )]
@@ -46,17 +46,17 @@ pub enum BackupError {
         /// Where was looked.
         place: String,
     },
-    /// It has not this cluster.
+    /// The archive does not contain the requested cluster.
     #[error("{place} has no archive of {wanted}; it has those of {}", there.join(", "))]
     NoCluster {
         /// Where was looked.
         place: String,
-        /// What was asked for.
+        /// The requested cluster.
         wanted: String,
         /// What there is.
         there: Vec<String>,
     },
-    /// It has more than one, and none was named.
+    /// The archive contains several clusters, and none was named.
     #[error("{place} has the archives of {}; name one by --cluster", there.join(", "))]
     Several {
         /// Where was looked.
@@ -64,7 +64,7 @@ pub enum BackupError {
         /// What there is.
         there: Vec<String>,
     },
-    /// Several have had the name, and of one it cannot be read when it began.
+    /// Several clusters have had this name, and the start time of one cannot be read.
     #[error("it is not known which of {} is the newest ({why}); name one by --cluster", there.join(", "))]
     NewestUnknown {
         /// What is wrong with its record.
@@ -78,7 +78,7 @@ pub enum BackupError {
          writes into this archive, or prunes it, verify it again first"
     )]
     ShardsUnknown {
-        /// What a restore would say.
+        /// The error that a restore would report.
         why: String,
     },
     /// There is no backup of this name.
@@ -87,9 +87,9 @@ pub enum BackupError {
         if there.is_empty() { "none".to_owned() } else { there.join(", ") }
     )]
     NoBackup {
-        /// Whose archive.
+        /// The cluster.
         cluster: String,
-        /// What was asked for.
+        /// The requested backup.
         name: String,
         /// What there is.
         there: Vec<String>,
@@ -100,7 +100,7 @@ pub enum BackupError {
 }
 
 impl BackupError {
-    /// What is in the archive is why, and not how it was looked at.
+    /// Returns whether the archive's content caused the error, rather than the way it was accessed.
     pub(in crate::ctl) fn is_of_the_archive(&self) -> bool {
         match self {
             Self::Empty { .. } | Self::NoCluster { .. } | Self::NewestUnknown { .. } | Self::NoBackup { .. } => true,
@@ -116,7 +116,7 @@ impl From<ArchiveOpenError> for BackupError {
     }
 }
 
-// What it came from is in the sentence, and is not said again as the source.
+// The message includes the cause, so it is not repeated as the source.
 impl From<ArchiveError> for BackupError {
     fn from(error: ArchiveError) -> Self {
         Self::Read(error)
@@ -129,7 +129,7 @@ impl From<DestinationError> for BackupError {
     }
 }
 
-/// What to do about it.
+/// Returns advice to append to the message of `error`.
 fn advice(error: &ArchiveError) -> &'static str {
     match error {
         ArchiveError::Object(ObjectError { problem: Problem::NoKey, .. }) => {

@@ -11,11 +11,11 @@ pub(super) enum Kind {
     Damaged,
     /// It is not there.
     Missing,
-    /// It is of another program.
+    /// Another program wrote it.
     Foreign,
-    /// It is of a later version.
+    /// A later version wrote it.
     Newer,
-    /// It is encrypted with another key or where none was given, or is not though one was.
+    /// It is encrypted and the key is wrong or missing, or it is unencrypted although a key was given.
     OtherKey,
 }
 
@@ -31,7 +31,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// An object that is not as it should be.
+/// A problem with an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) kind: Kind,
@@ -46,11 +46,11 @@ impl fmt::Display for Finding {
 }
 
 impl Finding {
-    /// An object that could not be read, by an error that says so of it.
+    /// Converts an error from reading `object` into a finding.
     ///
     /// # Errors
     ///
-    /// The error itself, where it says nothing of the object: the archive cannot be reached, or does not let anybody in.
+    /// Returns `error` itself if it is not about the object: the archive is unreachable or denies access.
     pub(super) fn of(object: &str, error: ArchiveError) -> Result<Self, ArchiveError> {
         match error {
             ArchiveError::Object(ObjectError { name, problem }) => match kind_of(&problem) {

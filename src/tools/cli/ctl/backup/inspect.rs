@@ -6,16 +6,16 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::{BackupError, times};
 use crate::{ctl::Answer, table::Table};
 
-/// Shards that are asked about at a time.
+/// The number of shards that are read concurrently.
 const AT_A_TIME: usize = 4;
 
-/// What a backup has of a shard.
+/// One shard's part of a backup.
 struct Row {
     cut: ShardCut,
     base: Base,
-    /// Objects of the log behind the base.
+    /// The number of log objects after the base.
     parts: usize,
-    /// When the last entry was taken, where there is one behind the base.
+    /// The time of the last entry, if there is one after the base.
     last_at: Option<u64>,
 }
 
@@ -30,7 +30,7 @@ pub(super) async fn run(archive: &Archive, name: &str) -> Result<Answer, BackupE
 ///
 /// # Errors
 ///
-/// [`BackupError`]: there is none of that name, or the archive cannot be looked at.
+/// [`BackupError`] if no backup has that name, or the archive is inaccessible.
 pub(super) async fn known(archive: &Archive, name: &str) -> Result<Result<Backup, ArchiveError>, BackupError> {
     match archive.backup(name).await {
         Err(ArchiveError::Destination(error)) if error.trouble == Trouble::NotFound => {
@@ -55,7 +55,7 @@ async fn row(archive: &Archive, cut: ShardCut) -> Result<Row, ArchiveError> {
     Ok(Row { cut, base, parts, last_at })
 }
 
-/// When the last command of a part was taken that comes before this entry.
+/// Returns the time of the last command in `part` before `index`.
 pub(super) fn last_before(part: &LogPart, index: u64) -> Option<u64> {
     let count = usize::try_from(index.saturating_sub(part.first)).unwrap_or(usize::MAX).min(part.entries.len());
     part.entries.iter().take(count).rev().find(|entry| entry.command.is_some()).map(|entry| entry.time)

@@ -1,10 +1,10 @@
-//! Whether the parts of a log go on one behind the other.
+//! Checks that the parts of a log are contiguous.
 
 use std::collections::BTreeMap;
 
 use ferrymq_archive::{Base, LogPart};
 
-/// Stretches of a log that are known not to be in the archive: bases say so.
+/// The ranges of a log that bases record as missing from the archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Gaps(BTreeMap<u64, u64>);
 
@@ -14,12 +14,12 @@ impl Gaps {
         Self(bases.iter().filter_map(|base| Some((base.gap?.from, base.index + 1))).collect())
     }
 
-    /// All entries from one on and before the other are known not to be there.
+    /// Returns whether known gaps cover all entries in `from..before`.
     pub(super) fn cover(&self, from: u64, before: u64) -> bool {
         self.behind(from) >= before
     }
 
-    /// The first entry from this one on that should be there.
+    /// Returns the first index at or after `from` that should be in the archive.
     pub(super) fn behind(&self, from: u64) -> u64 {
         let mut at = from;
         while let Some(next) = self.0.get(&at).copied().filter(|next| *next > at) {
@@ -32,33 +32,33 @@ impl Gaps {
 /// How far a log was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Joined {
-    /// The entry that comes next; not known behind a part that could not be read.
+    /// The next expected index; unknown after an unreadable part.
     next: Option<u64>,
-    /// The term of the entry before it, where it is known.
+    /// The term of the entry before `next`, if known.
     term: Option<u64>,
 }
 
-/// Where a log does not go on.
+/// A discontinuity in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Break {
-    /// Entries are not there: the first, and the first behind them that is.
+    /// The entries `from..before` are missing.
     Hole { from: u64, before: u64 },
-    /// A part is of another history than the one before it.
+    /// A part belongs to a different history than the previous part.
     Terms { before: u64, said: u64 },
 }
 
 impl Joined {
-    /// Nothing was read; the entry that comes next is this one, or whichever is first.
+    /// Starts a check that expects the index `next` first, or any index if it is `None`.
     pub(super) fn new(next: Option<u64>) -> Self {
         Self { next, term: None }
     }
 
-    /// The entry that comes next, where that is known.
+    /// Returns the next expected index, if known.
     pub(super) fn next(&self) -> Option<u64> {
         self.next
     }
 
-    /// Goes on behind a part; gives whether that does not follow what was before.
+    /// Advances past `part`. Returns a break if it does not continue the previous part.
     pub(super) fn take(&mut self, part: &LogPart) -> Option<Break> {
         let (next, term) = (self.next, self.term);
         if next.is_none_or(|next| next < part.next()) {
@@ -73,7 +73,7 @@ impl Joined {
         (before != part.term_before).then_some(Break::Terms { before, said: part.term_before })
     }
 
-    /// Goes on behind a part that could not be read.
+    /// Advances past an unreadable part.
     pub(super) fn pass_over(&mut self) {
         *self = Self::new(None);
     }

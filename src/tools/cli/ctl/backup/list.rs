@@ -1,4 +1,4 @@
-//! `ferrymq ctl backup list`: clusters, their backups, and to which moments they can be restored.
+//! `ferrymq ctl backup list`: clusters, their backups and their recovery windows.
 
 use ferrymq_archive::{Archive, Backup};
 
@@ -28,7 +28,7 @@ pub(super) async fn run(archive: &Archive) -> Result<Answer, BackupError> {
     Ok(Answer { text: texts.join("\n"), exit_code })
 }
 
-/// What there is of a cluster, and whether all of that could be read.
+/// Returns the listing for `cluster`, and whether everything could be read.
 async fn of_cluster(cluster: &ArchivedCluster, older: bool) -> Result<(String, bool), BackupError> {
     let archive = &cluster.archive;
     let mut problems: Vec<String> = cluster.record.as_ref().err().cloned().into_iter().collect();
@@ -79,7 +79,7 @@ fn table(backups: &[Backup]) -> String {
     table.to_string()
 }
 
-/// To which moments it can be restored, a sentence a line.
+/// Describes the recovery window, one sentence per line.
 fn moments(reach: &Reach) -> String {
     let mut text = match (reach.never.first(), reach.last) {
         (Some(shard), _) => {

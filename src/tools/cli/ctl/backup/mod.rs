@@ -1,4 +1,4 @@
-//! `ferrymq ctl backup`: a look into an archive, without a broker.
+//! `ferrymq ctl backup`: inspects an archive without a broker.
 //!
 //! | file | what is in it |
 //! |---|---|
@@ -38,7 +38,7 @@ pub(super) use self::{
     times::{parse, shown},
 };
 
-/// Does what was typed, and gives what is to be printed.
+/// Runs the command and returns its output.
 ///
 /// # Errors
 ///
@@ -53,7 +53,7 @@ pub(super) async fn run(arguments: &BackupArguments) -> Result<Answer, BackupErr
     }
 }
 
-/// The archive of the one cluster that is meant.
+/// Returns the archive of the one cluster that `arguments` select.
 async fn only(arguments: &ArchiveArguments) -> Result<Archive, BackupError> {
     let archive = ferrymq_server::open_archive(&configuration(arguments)?)?;
     let (cluster, note) = one(&archive).await?;

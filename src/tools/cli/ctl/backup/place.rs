@@ -1,4 +1,4 @@
-//! Which archive is meant: what was typed, as a broker's configuration says it.
+//! Converts command-line arguments into a broker's archive configuration.
 
 use std::path::PathBuf;
 
@@ -6,11 +6,12 @@ use ferrymq_admin_api::{ArchiveConfiguration, ArchiveDestination};
 
 use super::{ArchiveArguments, BackupError};
 
-/// What was typed, with the folder of the cluster as it was typed; all of the archive where none was.
+/// Returns the configuration for `arguments`. Its folder is the value of `--cluster`, or the whole archive without
+/// that.
 ///
 /// # Errors
 ///
-/// [`BackupError`]: what was typed makes no sense. Nothing is asked of the archive.
+/// [`BackupError`] if the arguments are invalid. The archive is not accessed.
 pub(in crate::ctl) fn configuration(arguments: &ArchiveArguments) -> Result<ArchiveConfiguration, BackupError> {
     let destination = destination(arguments)?;
     if let Some(path) = arguments.secrets.as_ref().filter(|path| !path.is_dir()) {

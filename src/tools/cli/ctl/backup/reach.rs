@@ -1,37 +1,37 @@
-//! To which moments a cluster can be restored.
+//! The recovery window: the times to which a cluster can be restored.
 
 use ferrymq_archive::{Archive, ArchiveError, Base};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::inspect::last_before;
 
-/// Shards and bases that are asked about at a time.
+/// The number of shards, and of bases, that are read concurrently.
 const AT_A_TIME: usize = 4;
 
-/// To which moments a shard, or a cluster, can be restored: times in milliseconds since 1970.
+/// The recovery window of a shard or a cluster. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Reach {
-    /// Those behind this one; all of them where its log is there from the beginning.
+    /// The window begins after this time; `None` if the log is archived from its beginning.
     pub(super) after: Option<u64>,
-    /// To none: the shards whose base is missing.
+    /// The shards that cannot be restored to any time, because their base is missing.
     pub(super) never: Vec<u32>,
-    /// When the last entry was taken.
+    /// The time of the last entry.
     pub(super) last: Option<u64>,
-    /// Not to those in between.
+    /// The periods that are excluded from the window.
     pub(super) gaps: Vec<TimeGap>,
 }
 
-/// A stretch of time of which an archive has not all.
+/// A period for which the archive is incomplete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TimeGap {
     pub(super) shard: u32,
     pub(super) from: Option<u64>,
-    /// None where no base ends it yet.
+    /// `None` if no base ends the gap yet.
     pub(super) to: Option<u64>,
 }
 
 impl Reach {
-    /// Of all shards together.
+    /// Combines two windows into the window for all their shards.
     fn with(mut self, other: Self) -> Self {
         self.after = self.after.max(other.after);
         self.last = self.last.max(other.last);
@@ -41,8 +41,7 @@ impl Reach {
     }
 }
 
-/// To which moments a cluster can be restored. Reads the last part of each shard's log, and what says which bases and
-/// gaps there are.
+/// Returns a cluster's recovery window. Reads the last part of each shard's log, and the records of its bases and gaps.
 pub(super) async fn of_cluster(archive: &Archive) -> Result<Reach, ArchiveError> {
     let shards = stream::iter(archive.groups().await?).map(|group| of_shard(archive, group)).buffered(AT_A_TIME);
     shards.try_fold(Reach::default(), |all, shard| std::future::ready(Ok(all.with(shard)))).await
@@ -64,7 +63,7 @@ async fn of_shard(archive: &Archive, group: u32) -> Result<Reach, ArchiveError> 
         Some(TimeGap { shard: group, from, to: ends_it.map(|later| later.complete_at) })
     };
     let mut gaps: Vec<TimeGap> = bases.iter().filter_map(gap_of).collect();
-    // The base of a backup that was made meanwhile says nothing of the gap.
+    // The base of a backup that was made during a gap does not record the gap.
     let behind_gaps = bases.iter().filter(|base| base.gap.is_some()).map(|base| base.index.saturating_add(1));
     let next = behind_gaps.fold(ends, u64::max);
     if let Some(note) = archive.open_gap(group, next).await? {
@@ -74,8 +73,8 @@ async fn of_shard(archive: &Archive, group: u32) -> Result<Reach, ArchiveError> 
     Ok(Reach { last, gaps, ..begins(group, &bases, firsts.first().copied(), ends) })
 }
 
-/// From when on a shard can be restored, as the brokers choose the base: one serves for moments behind that at which all
-/// of it was read, and where the log goes on behind what was given free meanwhile.
+/// Returns the start of a shard's recovery window, choosing the base as the brokers do. A base is usable for times
+/// after it was read completely, provided that the log covers the entries that released data meanwhile.
 fn begins(group: u32, bases: &[Base], first: Option<u64>, ends: u64) -> Reach {
     let after = bases.iter().filter(|base| base.is_whole(ends)).map(|base| base.complete_at).min();
     match (first, after) {

@@ -1,4 +1,4 @@
-//! Moments, as they are typed and shown.
+//! Parses and formats timestamps.
 
 use k8s_openapi::jiff::Timestamp;
 
@@ -6,14 +6,14 @@ use k8s_openapi::jiff::Timestamp;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Moment(pub(in crate::ctl) u64);
 
-/// Reads a moment as RFC 3339 writes it.
+/// Parses an RFC 3339 timestamp.
 pub(in crate::ctl) fn parse(text: &str) -> Result<Moment, String> {
     let wrong = |reason: String| format!("{reason}; write it as 2026-11-28T14:03:20Z");
     let time: Timestamp = text.parse().map_err(|error| wrong(format!("it is no time of RFC 3339 ({error})")))?;
     u64::try_from(time.as_millisecond()).map(Moment).map_err(|_| wrong("it is before 1970".to_owned()))
 }
 
-/// A moment in milliseconds since 1970, as RFC 3339 writes it; nothing where there is none.
+/// Formats milliseconds since 1970 as RFC 3339. Returns an empty string for `None`.
 pub(in crate::ctl) fn shown(milliseconds: Option<u64>) -> String {
     let time = milliseconds.and_then(|it| Timestamp::from_millisecond(i64::try_from(it).ok()?).ok());
     time.map(|time| time.to_string()).unwrap_or_default()

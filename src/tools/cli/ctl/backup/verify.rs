@@ -76,12 +76,12 @@ async fn everything(checker: &mut Checker) -> Result<(), ArchiveError> {
     Ok(())
 }
 
-/// Shards of which nothing is there, so that no listing has them: only the catalogue knows of them.
+/// Finds shards that are missing entirely. No listing shows them; only the catalogue knows them.
 async fn absent(checker: &mut Checker) -> Result<(), BackupError> {
     let found = Box::pin(absent_shards(&checker.archive)).await;
     let groups = match found {
         Ok(groups) => groups,
-        // It is not whole in any case, and what was found may be why.
+        // Verification has failed anyway, and the earlier findings may be the cause of this error.
         Err(_) if !checker.findings.is_empty() => return Ok(()),
         Err(error) => return Err(BackupError::ShardsUnknown { why: told(&error) }),
     };
@@ -95,7 +95,7 @@ async fn absent(checker: &mut Checker) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// All that there is of a shard, and what backups need of it.
+/// Checks all archived objects of a shard, and those that backups need.
 async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(), ArchiveError> {
     let archive = checker.archive.clone();
     let found_before = checker.findings.len();
@@ -105,7 +105,7 @@ async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(
     for id in there.iter().cloned().chain(needed).collect::<BTreeSet<_>>() {
         let before = checker.findings.len();
         let base = checker.base(group, &id).await?;
-        // A broker removes what no backup needs any more, and may do so now.
+        // A broker may be pruning a base that no backup needs any more.
         if checker.findings.len() > before
             && cuts.iter().all(|cut| cut.base != id)
             && is_gone(&archive, group, &id).await
@@ -115,12 +115,12 @@ async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(
         }
         bases.extend(base);
     }
-    // Listed last: what was archived meanwhile is looked at as far as it is there.
+    // The log is listed last, so that the check includes what was archived meanwhile.
     let Some(firsts) = checker.listed(archive.log_from(group, 0).await)? else { return Ok(()) };
     let gaps = Gaps::of(&bases);
     let oldest = bases.iter().min_by_key(|base| base.index);
     let begins = match (firsts.first(), oldest) {
-        // What is behind it is read by whoever begins with it.
+        // A restore from this base reads the entries that follow it.
         (Some(first), Some(base)) if *first > base.index + 1 => Some(base.index + 1),
         (Some(_), None) if there.is_empty() => Some(0),
         _ => None,
@@ -136,16 +136,16 @@ async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(
             checker.hole(group, ended, upto + 1);
         }
     }
-    // What was found may be why; and a log that is there from its beginning needs no base.
+    // Skipped if earlier findings may be the cause, or if the log is archived from its beginning and needs no base.
     if checker.findings.len() == found_before && firsts.first() != Some(&0) {
         checker.findings.extend(unfinished(&archive, &bases, ended.unwrap_or(0)));
     }
     Ok(())
 }
 
-/// What the last of a shard's bases lacks, where none of them has the log that was written while it was made.
+/// Returns what a shard's last base lacks, if no base has the log that was written while it was made.
 fn unfinished(archive: &Archive, bases: &[Base], log_ends: u64) -> Option<Finding> {
-    // As a restore chooses: the log behind a base ends where the first gap behind it begins.
+    // The same rule as in a restore: the log after a base ends where the next gap begins.
     let mut ends = log_ends;
     for base in bases.iter().rev() {
         if base.is_whole(ends) {

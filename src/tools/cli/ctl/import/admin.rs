@@ -30,7 +30,7 @@ impl AdminApi {
 
     /// Sets the planned policies that are missing. It comes after the lock is taken, and before queues are declared.
     pub(super) async fn put_policies(&self, plan: &mut Plan) -> Result<(), ImportError> {
-        // Only the cluster that --to leads to has the lock.
+        // Checks that this is the cluster of --to: only that one has the lock queue.
         self.attributes(LOCK).await?;
         let Some(view) = self.view().await? else { return Ok(()) };
         let cluster = self.client.cluster().await?;
@@ -64,7 +64,8 @@ impl AdminApi {
         Ok(())
     }
 
-    /// Gives the virtual host its settings. It comes after the queues, which its limit and default type are not meant for.
+    /// Applies the virtual host's settings. This runs after the queues are declared, because its limit and default type
+    /// must not apply to them.
     pub(super) async fn put_settings(&self, plan: &mut Plan) -> Result<(), ImportError> {
         let (Some(wanted), Some(view)) = (plan.host.clone(), self.view().await?) else { return Ok(()) };
         if !view.managed && rest::settings(&view.host).is_empty() {

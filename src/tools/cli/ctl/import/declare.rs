@@ -1,4 +1,4 @@
-//! Makes in FerryMQ what was planned.
+//! Declares the planned objects in FerryMQ.
 
 use lapin::{
     ExchangeKind,
@@ -13,14 +13,14 @@ use super::{
     plan::{NewBinding, NewExchange, NewQueue, Plan},
 };
 
-/// Makes exchanges, queues and bindings; what is there already and is the same stays as it is.
+/// Declares exchanges, queues and bindings. Identical existing ones are left unchanged.
 ///
 /// # Errors
 ///
-/// Where FerryMQ refuses one of them, as when it exists with other arguments, or the connection is lost.
+/// Fails if FerryMQ refuses one, for example because it exists with other arguments, or if the connection is lost.
 pub(super) async fn declare(to: &Link, plan: &Plan) -> Result<(), ImportError> {
     let channel = to.channel().await?;
-    // Its words name the argument that differs.
+    // FerryMQ's error text names the argument that differs.
     let refused = |what: String, error: lapin::Error| match to.fault(&what, &error) {
         ImportError::Refused { side, what, reason } => {
             let reason = format!(
@@ -65,7 +65,7 @@ fn table(arguments: &Map<String, Value>) -> FieldTable {
     table
 }
 
-/// The parser of JSON bounds the depth.
+/// The JSON parser bounds the recursion depth.
 fn field(value: &Value) -> AMQPValue {
     match value {
         Value::Null => AMQPValue::Void,

@@ -1,4 +1,4 @@
-//! What RabbitMQ says is declared, as far as it matters here.
+//! The parts of RabbitMQ's definitions that an import needs.
 
 use ferrymq_server::Pattern;
 use serde::Deserialize;
@@ -7,21 +7,21 @@ use serde_json::{Map, Value};
 /// The delivery limit of a quorum queue that was given none, since RabbitMQ 4.
 pub(super) const USUAL_DELIVERY_LIMIT: u64 = 20;
 
-/// All of a virtual host.
+/// The definitions of a virtual host.
 #[derive(Debug, Default)]
 pub(super) struct Definitions {
     pub(super) exchanges: Vec<Exchange>,
     pub(super) queues: Vec<Queue>,
     pub(super) bindings: Vec<Binding>,
-    /// Not known where the user may not see them.
+    /// `None` if the user may not see them.
     pub(super) policies: Option<Vec<Policy>>,
-    /// Likewise, or where the API does not tell of them.
+    /// `None` if the user may not see them, or the API does not report them.
     pub(super) operator_policies: Option<Vec<Policy>>,
-    /// Not known where the user may not see them.
+    /// `None` if the user may not see them.
     pub(super) users: Option<Vec<User>>,
     /// Likewise.
     pub(super) permissions: Option<Vec<Permission>>,
-    /// Likewise, or where the API does not tell of them.
+    /// `None` if the user may not see them, or the API does not report them.
     pub(super) topic_permissions: Option<Vec<TopicPermission>>,
     /// Likewise.
     pub(super) user_limits: Option<Vec<Limits>>,
@@ -31,7 +31,7 @@ pub(super) struct Definitions {
 }
 
 impl Definitions {
-    /// Works out what policies give those queues for which RabbitMQ does not say it, as when its statistics are off.
+    /// Computes the effective policy of queues for which RabbitMQ does not report it, as when its statistics are off.
     pub(super) fn apply_policies(&mut self) {
         let kinds = [&self.policies, &self.operator_policies].map(|policies| {
             let compiled = policies.iter().flatten().filter_map(|it| Some((it, Pattern::new(&it.pattern).ok()?)));
@@ -66,7 +66,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// Returns one of them. A negative number is no limit.
+    /// Returns the limit `key`. A negative number means no limit.
     pub(super) fn get(&self, key: &str) -> Option<u32> {
         u32::try_from(self.value.get(key)?.as_u64()?).ok()
     }
@@ -83,7 +83,7 @@ pub(super) struct Exchange {
     pub(super) internal: bool,
     #[serde(default)]
     pub(super) arguments: Map<String, Value>,
-    /// Messages that wait in one of the type `x-delayed-message`, at the node that answers; not told before RabbitMQ 3.7.
+    /// The messages waiting in an `x-delayed-message` exchange on the answering node. Not reported before RabbitMQ 3.7.
     #[serde(default)]
     pub(super) messages_delayed: Option<u64>,
 }
@@ -100,16 +100,16 @@ pub(super) struct Queue {
     pub(super) exclusive: bool,
     #[serde(default)]
     pub(super) arguments: Map<String, Value>,
-    /// Messages, some seconds ago; not known of a queue that was just made or is down, nor where statistics are turned off.
+    /// The message count, a few seconds old. Unknown if the queue is new or down, or if statistics are off.
     #[serde(default)]
     pub(super) messages: Option<u64>,
-    /// Bytes of their bodies; 0 where that is not known.
+    /// The total bytes of message bodies; 0 if unknown.
     #[serde(default)]
     pub(super) message_bytes: u64,
-    /// How often a quorum queue hands out a message before it drops it; a text where there is no limit.
+    /// How often a quorum queue delivers a message before it drops it; a string if there is no limit.
     #[serde(default)]
     pub(super) delivery_limit: Value,
-    /// What policies say of it.
+    /// The settings that policies give it.
     #[serde(default)]
     pub(super) effective_policy_definition: Value,
 }
@@ -135,7 +135,8 @@ impl Queue {
         [self.arguments.get(&format!("x-{key}")), self.effective_policy_definition.get(key)]
     }
 
-    /// The lowest delivery limit that is told, or the usual one where nothing is: its statistics do not always have one.
+    /// Returns the lowest reported delivery limit, or the default if none is reported: the statistics do not always
+    /// include it.
     pub(super) fn lowest_delivery_limit(&self) -> Option<u64> {
         let by_policy = self.effective_policy_definition.get("delivery-limit").filter(|_| self.kind == "quorum");
         let told = [Some(&self.delivery_limit), self.arguments.get("x-delivery-limit"), by_policy];
@@ -220,7 +221,7 @@ pub(super) struct Permission {
     pub(super) read: String,
 }
 
-/// To which routing keys of a topic exchange a user is kept.
+/// The routing keys of a topic exchange to which a user is restricted.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct TopicPermission {
     pub(super) user: String,

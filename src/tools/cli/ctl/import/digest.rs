@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 pub(super) struct Digest([u8; 32]);
 
 impl Digest {
-    /// Of several parts; where one ends and the next begins is part of it.
+    /// Returns the digest of `parts`, including the boundaries between them.
     pub(super) fn of(parts: &[&[u8]]) -> Self {
         let mut context = Context::new(&SHA256);
         for part in parts {
@@ -23,9 +23,9 @@ impl Digest {
         digest
     }
 
-    /// Of a queue that has this digest so far, and then one message more. A queue without messages has the digest of zeros.
+    /// Returns a queue's digest after `message` is appended. The digest of an empty queue is all zeros.
     ///
-    /// A chain rather than one long digest, because it can be written down after every message and gone on with.
+    /// This is a hash chain rather than one running hash, so that it can be saved after every message and resumed.
     pub(super) fn followed_by(&self, message: &Self) -> Self {
         let mut context = Context::new(&SHA256);
         context.update(&self.0);
@@ -35,7 +35,7 @@ impl Digest {
         digest
     }
 
-    /// The first half of it, for people.
+    /// Returns the first half of the digest, for display.
     pub(super) fn short(&self) -> String {
         self.to_string().chars().take(32).collect()
     }

@@ -1,4 +1,4 @@
-//! Why nothing was imported, or not all.
+//! Errors of an import.
 
 use std::{io, path::PathBuf};
 
@@ -9,10 +9,10 @@ const GIVEN_BACK: &str = "it is given back with its window, and stays there with
     what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or dead-letters now. The same command \
     with --window 1 gets as far as that message: take it out with another client then";
 
-/// Why an import ended before its end. What was done until then stays done, and the same command goes on from there.
+/// Why an import ended early. Its progress is kept, and the same command resumes it.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// An address is none.
+    /// An address is invalid.
     #[error("--{option} is no address of a broker; it should look like amqp://user@host:5672/%2F")]
     Address {
         /// Which was typed.
@@ -27,37 +27,37 @@ pub enum ImportError {
     /// A password cannot be read.
     #[error("cannot read the password of --{option} from {path}: {source}; name its file by --{option}-password-file")]
     Password {
-        /// Whose.
+        /// The option that the password belongs to.
         option: &'static str,
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
-    /// RabbitMQ's management API cannot be asked, or did not answer as it should.
+    /// RabbitMQ's management API cannot be called, or gave an unexpected response.
     #[error("RabbitMQ's management API at {base}: {reason}")]
     Management {
-        /// Who was asked.
+        /// The API's base URL.
         base: String,
         /// What is wrong, and what to do.
         reason: String,
     },
-    /// A queue that was asked for is not there.
+    /// A requested queue does not exist.
     #[error("RabbitMQ has no queue '{name}' in virtual host '{virtual_host}'; `--dry-run` lists those that it has")]
     NoQueue {
-        /// What was asked for.
+        /// The queue's name.
         name: String,
-        /// Where it was looked for.
+        /// The virtual host that was searched.
         virtual_host: String,
     },
-    /// A side refuses.
+    /// A broker refused a request.
     #[error("{side} refuses {what}: {reason}")]
     Refused {
         /// Who.
         side: Side,
-        /// What it was asked for.
+        /// The request.
         what: String,
-        /// Its words, and what to do.
+        /// The broker's error text, and advice.
         reason: String,
     },
     /// A connection broke. It is opened again a few times.
@@ -65,17 +65,17 @@ pub enum ImportError {
     Lost {
         /// Who.
         side: Side,
-        /// What the client library says.
+        /// The client library's error text.
         reason: String,
     },
-    /// A side does not do what it was asked for, in time.
+    /// A request to a broker timed out.
     #[error("{side} {what} within {seconds} s; {advice}. The same command goes on from there")]
     Silent {
         /// Who.
         side: Side,
         /// What it did not do.
         what: String,
-        /// How long it was waited for.
+        /// How long the import waited.
         seconds: u64,
         /// What to look at.
         advice: String,
@@ -103,7 +103,7 @@ pub enum ImportError {
         bytes: u64,
         /// Its routing key.
         routing_key: String,
-        /// What a broker would say.
+        /// The error that a broker would return.
         reason: String,
     },
     /// The rules of a queue in FerryMQ would remove messages.
@@ -117,7 +117,7 @@ pub enum ImportError {
         /// Which rule, and what to do.
         reason: &'static str,
     },
-    /// It is not known how far this was.
+    /// The saved progress cannot be used.
     #[error("{path} {reason}")]
     State {
         /// The file.
@@ -125,7 +125,7 @@ pub enum ImportError {
         /// What is wrong with it, and what to do.
         reason: String,
     },
-    /// Reading without acknowledging brings a message nearer to where RabbitMQ drops it.
+    /// Reading without acknowledging brings a message closer to RabbitMQ's delivery limit.
     #[error(
         "queue '{queue}' has messages that RabbitMQ handed out {deliveries} times and drops after {limit}, and a copy counts as \
          one time; move them without --copy, or give the queue a higher delivery-limit by a policy, unless its limit is \
@@ -139,7 +139,7 @@ pub enum ImportError {
         /// How often it may be.
         limit: u64,
     },
-    /// So does each move that fails.
+    /// Each failed move brings a message closer to RabbitMQ's delivery limit.
     #[error(
         "queue '{queue}' has messages that RabbitMQ handed out {deliveries} times and drops after {limit}, and each try that \
          fails counts as one time; give the queue a higher delivery-limit by a policy, unless its limit is its argument \
@@ -154,7 +154,7 @@ pub enum ImportError {
         /// How often it may be.
         limit: u64,
     },
-    /// What was copied is not what RabbitMQ has now.
+    /// The queue in RabbitMQ no longer matches the copied messages.
     #[error(
         "queue '{queue}' in RabbitMQ no longer begins with the {copied} messages that were copied before, so that it cannot \
          be gone on: somebody consumes from it, it handed out some twice as its leader changed, or it is a quorum queue \
@@ -168,13 +168,13 @@ pub enum ImportError {
         queue: String,
         /// How many were copied.
         copied: u64,
-        /// Where it is written down how far this queue is, and no other.
+        /// The file that holds the progress of this queue only.
         file: PathBuf,
     },
 }
 
 impl ImportError {
-    /// Whether it is worth to connect again.
+    /// Returns whether reconnecting may help.
     pub(super) fn is_passing(&self) -> bool {
         matches!(self, Self::Lost { .. })
     }

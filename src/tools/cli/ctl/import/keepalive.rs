@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use super::{ImportError, link::Link, plan::Plan, side::Endpoint};
 
-/// Uses the queues that expire again and again, until the result is dropped.
+/// Periodically uses the queues that can expire, until the result is dropped.
 pub(super) fn start(side: &Endpoint, patience: Duration, plan: &Plan) -> JoinSet<()> {
     let expiring = plan.queues.iter().filter_map(|queue| Some((queue.name.clone(), queue.in_rabbitmq.expires?)));
     let (queues, times): (Vec<String>, Vec<u64>) = expiring.unzip();

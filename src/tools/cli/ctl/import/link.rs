@@ -1,4 +1,4 @@
-//! A connection to a side.
+//! A client connection to RabbitMQ or FerryMQ.
 
 use std::time::{Duration, Instant};
 
@@ -14,17 +14,17 @@ use super::{
     side::{Endpoint, Side},
 };
 
-/// An exclusive queue that an import has on both sides: two imports would take each other's messages. It goes with the
-/// connection, so that whoever gets it knows that the one before is gone.
+/// An exclusive queue that an import holds as a lock on both sides, because two imports would take each other's
+/// messages. It is deleted with its connection, so acquiring it proves that the previous holder is gone.
 pub(super) const LOCK: &str = "ferrymq-import";
-/// Between two looks at what is waited for.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
-/// A number of messages is taken for settled when it was the same for so long.
+/// A message count is considered stable once it has not changed for this long.
 const SETTLED: Duration = Duration::from_millis(300);
 /// The longest that opening a connection may take.
 const CONNECT: Duration = Duration::from_secs(15);
 
-/// Messages of a queue that nobody holds, and its consumers.
+/// The numbers of a queue's ready messages and consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Count {
     pub(super) messages: u64,
@@ -46,17 +46,18 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Opens a connection, and has the lock.
+    /// Opens a connection and acquires the lock.
     ///
     /// # Errors
     ///
-    /// Where nobody is there, it lets us not in, or another import has the lock for longer than `patience`.
+    /// Fails if the broker is unreachable or denies access, or if another import holds the lock for longer than
+    /// `patience`.
     pub(super) async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ImportError> {
         let link = Self::connect(endpoint, patience).await?;
         let channel = link.lock().await?;
         let consuming =
             channel.basic_consume(LOCK.into(), "lock".into(), BasicConsumeOptions::default(), FieldTable::default());
-        // A user who may not read the queue has the lock all the same.
+        // A user who may not read the queue still holds the lock.
         let consumer = tokio::time::timeout(patience, consuming).await.ok().and_then(Result::ok);
         Ok(Self { _lock_consumer: consumer.zip(Some(channel)), ..link })
     }
@@ -100,7 +101,7 @@ impl Link {
 
     /// # Errors
     ///
-    /// Where the connection is lost.
+    /// Fails if the connection is lost.
     pub(super) async fn channel(&self) -> Result<Channel, ImportError> {
         self.connection.create_channel().await.map_err(|error| self.fault("a channel", &error))
     }
@@ -109,7 +110,7 @@ impl Link {
     ///
     /// # Errors
     ///
-    /// Where it is not there, or the connection is lost.
+    /// Fails if the queue does not exist or the connection is lost.
     pub(super) async fn count(&self, channel: &Channel, queue: &str) -> Result<Count, ImportError> {
         let options = QueueDeclareOptions { passive: true, ..Default::default() };
         let declared = channel.queue_declare(queue.into(), options, FieldTable::default()).await;
@@ -117,7 +118,7 @@ impl Link {
         Ok(Count { messages: declared.message_count().into(), consumers: declared.consumer_count() })
     }
 
-    /// The same, once it does not change any more: what a lost connection held comes back a moment after it.
+    /// Returns the count once it is stable: the unsettled messages of a lost connection are requeued a moment later.
     ///
     /// # Errors
     ///
@@ -135,13 +136,13 @@ impl Link {
         Ok(last)
     }
 
-    /// Whether this is what RabbitMQ says, without an error, of a quorum queue whose leader has not answered within 250 ms
-    /// (`stat` in its `rabbit_quorum_queue.erl`).
+    /// Returns whether `count` is what RabbitMQ reports, without an error, for a quorum queue whose leader has not
+    /// answered within 250 ms (`stat` in its `rabbit_quorum_queue.erl`).
     pub(super) fn may_be_unanswered(&self, count: Count) -> bool {
         self.side == Side::RabbitMq && count == Count::NOTHING
     }
 
-    /// The error where that lasts.
+    /// Returns the error for a queue whose leader keeps failing to answer.
     pub(super) fn no_leader(&self, queue: &str) -> ImportError {
         ImportError::Silent {
             side: self.side,
@@ -151,12 +152,12 @@ impl Link {
         }
     }
 
-    /// Why publishes are held back, where they are.
+    /// Returns whether the broker blocks publishing on this connection.
     pub(super) fn is_blocked(&self) -> bool {
         self.connection.status().blocked()
     }
 
-    /// What an error of the client library means.
+    /// Converts an error of the client library.
     pub(super) fn fault(&self, what: &str, error: &lapin::Error) -> ImportError {
         match refusal(error) {
             Some(reason) => ImportError::Refused { side: self.side, what: what.to_owned(), reason },
@@ -164,14 +165,15 @@ impl Link {
         }
     }
 
-    /// Closes it, and waits until the other side knows.
+    /// Closes the connection and waits for the broker's reply.
     pub(super) async fn close(self) {
         // It may be lost already.
         let _ = tokio::time::timeout(Duration::from_secs(5), self.connection.close(200, "done".into())).await;
     }
 }
 
-/// The broker's own words, where it refused something; a connection that it closes for its own reasons is only lost.
+/// Returns the broker's error text if it refused a request. A connection that it closes for its own reasons counts as
+/// lost.
 fn refusal(error: &lapin::Error) -> Option<String> {
     match error.kind() {
         ErrorKind::ProtocolError(refused) => match refused.kind() {

@@ -2,7 +2,7 @@
 
 use super::{Errand, ImportError, link::Link, side::Side};
 
-/// The connections, as far as they are open.
+/// The connections that are currently open.
 #[derive(Default)]
 pub(super) struct Links {
     from: Option<Link>,
@@ -10,11 +10,11 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Opens what is not open.
+    /// Opens the connections that are not open.
     ///
     /// # Errors
     ///
-    /// Where one cannot be opened.
+    /// Fails if a connection cannot be opened.
     pub(super) async fn open(&mut self, errand: &Errand) -> Result<(), ImportError> {
         if self.from.is_none() {
             self.from = Some(Link::open(&errand.from, errand.patience).await?);
@@ -27,7 +27,7 @@ impl Links {
 
     /// # Errors
     ///
-    /// Where they are not open.
+    /// Fails if a connection is not open.
     pub(super) fn both(&self) -> Result<(&Link, &Link), ImportError> {
         let not_open = |side| ImportError::Lost { side, reason: "its connection is not open".to_owned() };
         let from = self.from.as_ref().ok_or_else(|| not_open(Side::RabbitMq))?;
@@ -35,7 +35,7 @@ impl Links {
         Ok((from, to))
     }
 
-    /// Gives up both, as what is under way can only be told by what comes back.
+    /// Closes both connections, because only the requeued messages show what was in flight.
     pub(super) async fn forget(&mut self) {
         for link in [self.from.take(), self.to.take()].into_iter().flatten() {
             link.close().await;

@@ -1,4 +1,5 @@
-//! RabbitMQ's management API: what is declared there, and how full it is. Every call is bounded in time and in the size of its answer.
+//! Reads definitions and message counts from RabbitMQ's management API. Every call has a timeout and a limit on the
+//! response size.
 
 use std::{path::Path, time::Duration};
 
@@ -22,14 +23,14 @@ use super::{
 };
 use crate::told::told;
 
-/// The longest that a call may take: a broker of a hundred thousand queues thinks about them.
+/// The timeout of a call. A broker with 100,000 queues is slow to answer.
 const CALL: Duration = Duration::from_secs(60);
-/// The most bytes of an answer that are read.
+/// The size limit of a response, in bytes.
 const MOST_BYTES: usize = 256 << 20;
-/// Queues that are asked for at once, the most that RabbitMQ gives.
+/// Queues per page; this is RabbitMQ's maximum.
 const PAGE: usize = 500;
 
-/// One part of a list.
+/// One page of a list.
 #[derive(Deserialize)]
 struct Page<T> {
     items: Vec<T>,
@@ -45,11 +46,11 @@ pub(super) struct Management {
 }
 
 impl Management {
-    /// The API at `base`, as the user of `from`.
+    /// Creates a client for the API at `base`, with the credentials of `from`.
     ///
     /// # Errors
     ///
-    /// Where the address is none, or it is not known whom to trust.
+    /// Fails if the address is invalid, or the authorities for TLS are missing or unusable.
     pub(super) fn new(base: &str, from: &Endpoint, authorities: Option<&Path>) -> Result<Self, ImportError> {
         let base = base.trim_end_matches('/').to_owned();
         let wrong = |reason: &str| ImportError::Management { base: base.clone(), reason: reason.to_owned() };
@@ -57,7 +58,7 @@ impl Management {
             .parse::<Uri>()
             .ok()
             .filter(|uri| !base.contains('@') && matches!(uri.scheme_str(), Some("http" | "https")));
-        // A certificate has an address of IPv6 without its brackets.
+        // A certificate lists an IPv6 address without brackets.
         let host = uri.as_ref().and_then(Uri::host).map(|host| host.trim_start_matches('[').trim_end_matches(']'));
         let Some(host) = host.filter(|host| !host.is_empty()) else {
             return Err(ImportError::Management {
@@ -90,7 +91,7 @@ impl Management {
             Some(trust) => {
                 builder.with_tls_config(trust.client.clone()).https_only().enable_http1().wrap_connector(connector)
             }
-            // Only ever asked for http.
+            // This connector is only used for plain HTTP.
             None => builder.with_tls_config(nobody()).https_or_http().enable_http1().wrap_connector(connector),
         };
         let credentials = BASE64_STANDARD.encode(format!("{}:{}", from.user(), from.password()));
@@ -102,16 +103,17 @@ impl Management {
         })
     }
 
-    /// All that is declared in a virtual host, and who may do what there.
+    /// Returns the definitions and permissions of a virtual host.
     ///
     /// # Errors
     ///
-    /// Where the API cannot be asked, refuses, or has no such virtual host. What only an administrator may see is left out
-    /// for another user.
+    /// Fails if the API is unreachable, refuses, or has no such virtual host. Data that only an administrator may see
+    /// is omitted for other users.
     pub(super) async fn definitions(&self, virtual_host: &str) -> Result<Definitions, ImportError> {
         let name = escaped(virtual_host);
         let mut definitions = Definitions {
-            // Not in pages: nothing would show one that slips to a page that was read, as its binding does of a queue.
+            // Not paginated: an exchange that shifts to a page already read would go unnoticed, whereas a queue's
+            // binding reveals it.
             exchanges: self.get::<Vec<Exchange>>(&format!("/api/exchanges/{name}?disable_stats=true")).await?,
             queues: self.list::<Queue>(&format!("/api/queues/{name}")).await?,
             bindings: self.get::<Vec<Binding>>(&format!("/api/bindings/{name}")).await?,
@@ -134,8 +136,8 @@ impl Management {
         Ok(host.and_then(|host| host["default_queue_type"].as_str()).map(str::to_owned))
     }
 
-    /// The queues of a virtual host, with no more than what tells whether their messages are moved. Not in pages: for each
-    /// queue that goes meanwhile, another would slip to a page that was read.
+    /// Returns the queues of a virtual host, with only the fields that decide whether their messages are moved. Not
+    /// paginated: each queue deleted meanwhile would shift another to a page already read.
     ///
     /// # Errors
     ///
@@ -145,8 +147,8 @@ impl Management {
         self.get(&format!("/api/queues/{name}?disable_stats=true&columns={columns}")).await
     }
 
-    /// The queues of a virtual host with their totals, which the node of each is asked for: statistics are older, and can
-    /// be turned off. Not in pages, as RabbitMQ would ask all queues for each.
+    /// Returns the queues of a virtual host with totals from each queue's node, because statistics are older and can be
+    /// turned off. Not paginated, because RabbitMQ would query all queues for each page.
     ///
     /// # Errors
     ///
@@ -157,7 +159,7 @@ impl Management {
         self.get(&format!("/api/queues/{name}?disable_stats=true&enable_queue_totals=true&columns={columns}")).await
     }
 
-    /// A list, part by part.
+    /// Fetches a list page by page.
     async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, ImportError> {
         let mut all = Vec::new();
         let mut number = 1;
@@ -171,7 +173,7 @@ impl Management {
         }
     }
 
-    /// A list that not every user may see.
+    /// Fetches a list. Returns `None` if the user may not see it.
     async fn seen<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Vec<T>>, ImportError> {
         match self.ask(path).await? {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Ok(None),
@@ -179,7 +181,7 @@ impl Management {
         }
     }
 
-    /// The same, of one that RabbitMQ does not have before 3.7.
+    /// Like `seen`, for a list that RabbitMQ does not have before 3.7.
     async fn newer<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Vec<T>>, ImportError> {
         match self.ask(path).await? {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND, _) => Ok(None),
@@ -246,7 +248,7 @@ fn nobody() -> rustls::ClientConfig {
     rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
 }
 
-/// A name as a part of a path.
+/// Percent-encodes `name` as a path segment.
 fn escaped(name: &str) -> String {
     let mut escaped = String::new();
     for byte in name.bytes() {

@@ -1,4 +1,4 @@
-//! A message, as it is read from either side, and as FerryMQ takes it.
+//! A message read from either broker, in the form that FerryMQ accepts.
 
 use lapin::{
     BasicProperties,
@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 
-/// What RabbitMQ's quorum queues add to a message that they hand out again; it is not the publisher's.
+/// The headers that RabbitMQ's quorum queues add on redelivery. They do not come from the publisher.
 const ADDED: [&str; 2] = [DELIVERIES, "x-acquired-count"];
-/// How often it was handed out and came back.
+/// The header with the delivery count.
 const DELIVERIES: &str = "x-delivery-count";
-/// Where else a message was to go when it was published. It has gone there; FerryMQ would send it there again.
+/// The headers with further destinations of a message. It was routed there already, and FerryMQ would route it there
+/// again.
 const COPIES: [&str; 2] = ["CC", "BCC"];
 
 /// How many messages were moved without something that FerryMQ does not take.
@@ -22,7 +23,7 @@ const COPIES: [&str; 2] = ["CC", "BCC"];
 pub(super) struct Without {
     /// `expiration`: their dead letters would be lost in FerryMQ.
     pub(super) expiration: u64,
-    /// `user-id`, of another user than the one who imports.
+    /// `user-id`, if it names a user other than the importing one.
     pub(super) user: u64,
     /// The headers `CC` and `BCC`.
     pub(super) copies: u64,
@@ -36,43 +37,45 @@ impl Without {
     }
 }
 
-/// A message under way.
+/// A message in flight.
 #[derive(Debug)]
 pub(super) struct Message {
-    /// Of the channel that it was read by.
+    /// Its delivery tag on the channel that read it.
     pub(super) tag: u64,
-    /// Whether it was handed out before.
+    /// Whether it was delivered before.
     pub(super) redelivered: bool,
     pub(super) exchange: ShortString,
     pub(super) routing_key: ShortString,
     pub(super) properties: BasicProperties,
     pub(super) body: Vec<u8>,
-    /// Of routing key, properties and body, as FerryMQ has them.
+    /// The digest of routing key, properties and body, as FerryMQ stores them.
     pub(super) digest: Digest,
     pub(super) without: Without,
-    /// How often it was handed out before, where its queue counts that.
+    /// The number of earlier deliveries, if its queue counts them.
     pub(super) deliveries: u64,
 }
 
-/// How often it was handed out before, where its queue counts that.
+/// Returns the number of earlier deliveries, if the queue counts them.
 pub(super) fn deliveries_of(delivery: &Delivery) -> u64 {
     let counted = delivery.properties.headers().as_ref().and_then(|headers| headers.inner().get(DELIVERIES));
-    // A queue that has counted a delivery marks the next one. Without the mark, the header was published with the message.
+    // A queue that has counted a delivery sets `redelivered` on the next one. Without the flag, the header came from
+    // the publisher.
     counted.filter(|_| delivery.redelivered).map_or(0, whole)
 }
 
 impl Message {
-    /// What was delivered, as `user` may publish it to FerryMQ. Of what FerryMQ gives back nothing is left out.
+    /// Converts `delivery` into a message that `user` may publish to FerryMQ. A message read back from FerryMQ loses
+    /// nothing.
     pub(super) fn new(delivery: Delivery, user: &str, keeps_expiration: bool) -> Self {
         let (mut properties, mut without) = taken(&delivery.properties, user);
         // Writing what has no length of its own into memory cannot fail.
         let written = postcard::to_stdvec(&properties).unwrap_or_default();
         let digest = Digest::of(&[delivery.routing_key.as_str().as_bytes(), &written, &delivery.data]);
-        // An empty table is kept, but is no part of the digest: once RabbitMQ has added to it, it cannot be told from none.
+        // An empty header table is kept but not hashed: once RabbitMQ has added headers, it looks the same as no table.
         if delivery.properties.headers().as_ref().is_some_and(|headers| headers.inner().is_empty()) {
             properties = properties.with_headers(FieldTable::default());
         }
-        // Nor is this: whether it is kept can change between two runs.
+        // The expiration is not hashed either, because `keeps_expiration` can change between runs.
         match delivery.properties.expiration() {
             Some(expiration) if keeps_expiration => properties = properties.with_expiration(expiration.clone()),
             Some(_) => without.expiration = 1,
@@ -96,11 +99,11 @@ impl Message {
         u64::try_from(self.body.len()).unwrap_or(u64::MAX)
     }
 
-    /// Whether FerryMQ takes it from `user`, by the broker's own rules.
+    /// Checks, with the broker's own rules, that FerryMQ accepts the message from `user`.
     ///
     /// # Errors
     ///
-    /// Why not.
+    /// The reason for the refusal.
     pub(super) fn check(&self, user: &str) -> Result<(), String> {
         let written = gen_properties::<Vec<u8>>(&self.properties)(Vec::<u8>::new().into());
         let properties = written.map_err(|error| format!("its properties cannot be written: {error}"))?.write;
@@ -108,7 +111,7 @@ impl Message {
     }
 }
 
-/// A whole number, of whichever size; 0 where it is none.
+/// Returns the value of an integer of any width, or 0 for other types.
 fn whole(value: &AMQPValue) -> u64 {
     let number = match value {
         AMQPValue::ShortShortInt(number) => i64::from(*number),
@@ -123,7 +126,7 @@ fn whole(value: &AMQPValue) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// The properties that FerryMQ takes, without `expiration` and without a table of headers of which nothing is left.
+/// Returns the properties that FerryMQ accepts, without `expiration`, and without the header table if it ends up empty.
 fn taken(given: &BasicProperties, user: &str) -> (BasicProperties, Without) {
     let mut without = Without::default();
     let mut taken = BasicProperties::default();

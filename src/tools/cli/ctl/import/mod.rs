@@ -26,7 +26,7 @@
 //! | `state.rs`, `resume.rs`, `walk.rs` | how far it is; what became of what was under way; what FerryMQ has |
 //! | `progress.rs`, `report.rs` | what is told meanwhile, and at the end |
 //!
-//! Invariants: no message is acknowledged in RabbitMQ before FerryMQ confirmed it, and that is on the disk; memory is
+//! Invariants: a message is acknowledged in RabbitMQ only after FerryMQ's confirm is recorded on disk; memory is
 //! bounded by one slice; no password is printed.
 
 mod admin;
@@ -83,10 +83,10 @@ use self::{
 };
 use super::Answer;
 
-/// The longest that messages that were given back may take to be there again.
+/// How long requeued messages may take to be ready again.
 const COMING_BACK: Duration = Duration::from_secs(5);
 
-/// What it takes to move messages.
+/// The settings and resources for moving messages.
 struct Errand {
     of: Move,
     folder: Folder,
@@ -107,15 +107,15 @@ impl Errand {
         Ok(Rules::new(queue, Some(admin.attributes(&queue.name).await?)))
     }
 
-    /// Who publishes.
+    /// Returns the user that publishes to FerryMQ.
     fn user(&self) -> &str {
         self.to.user()
     }
 }
 
-/// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, a move
-/// leaves something for another run, a copy is cut short, a message cannot be read or is not taken, or RabbitMQ may have more
-/// than it counts.
+/// Runs the import and returns its output. The exit code is 1 if FerryMQ does not have the expected messages, a move
+/// needs another run, a copy is cut short, a message is unreadable or refused, or RabbitMQ may have more messages than
+/// it counts.
 ///
 /// # Errors
 ///
@@ -177,7 +177,7 @@ pub(super) async fn run(arguments: &ImportArguments, admin: Option<Client>) -> R
     Ok(Answer { text, exit_code: u8::from(!is_well) })
 }
 
-/// Connects, and makes all that was planned. So the ways of dead letters exist before any message is moved.
+/// Connects and creates everything in `plan`, so that dead-letter routes exist before any message is moved.
 async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(), ImportError> {
     let Some(admin) = &errand.admin else {
         links.open(errand).await?;
@@ -195,8 +195,8 @@ async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(
     Ok(())
 }
 
-/// Gives the queues that were read to their ends, and what is to be said of the others. Where the plan is of the
-/// whole virtual host, notes in it the queues that were not moved and have messages.
+/// Moves the messages. Returns rows for the queues that were read to the end, and notes on the others. If `plan` covers
+/// the whole virtual host, records in it the queues that have messages and were not moved.
 async fn messages(
     errand: &Errand,
     links: &mut Links,
@@ -210,11 +210,12 @@ async fn messages(
             Err(
                 error @ (ImportError::Unreadable { .. } | ImportError::Unfit { .. } | ImportError::WouldDrop { .. }),
             ) => {
-                // At once as well: no report is printed where another queue fails.
+                // Also print it now, because no report is printed if another queue fails.
                 let why = error.to_string();
                 errand.progress.say(&why);
                 unread.push(Left { kind: "messages", name: queue.name.clone(), why });
-                // With the connection, which may have ended already, RabbitMQ takes back what was read of that slice.
+                // Closing the connection, which may have ended already, makes RabbitMQ requeue the messages read in
+                // that slice.
                 links.forget().await;
                 links.open(errand).await?;
                 continue;
@@ -229,7 +230,8 @@ async fn messages(
     let (from, _) = links.both()?;
     // Upstream first: a message that expires meanwhile is counted where it waited, or else where it went.
     let upstream = if is_whole { totals.unplanned(from, plan).await? } else { Vec::new() };
-    // Only now: a queue that was moved can get more while others are, also where no program runs, as their dead letters.
+    // Count only now: a moved queue can get more messages while others are moved, even without clients, as dead
+    // letters.
     let mut rows = Vec::new();
     for (reached, now, verified) in done {
         let left = still_there(from, &reached).await?;
@@ -238,7 +240,8 @@ async fn messages(
     }
     totals.compare(from, &mut rows).await?;
     if is_whole {
-        // Once more, as that may have taken long, and queues can be declared or filled meanwhile. Each is told once.
+        // Check again: the comparison may have taken long, and queues can be declared or filled meanwhile. Each is
+        // reported once.
         let missed: BTreeMap<_, _> = upstream.into_iter().chain(totals.unplanned(from, plan).await?).collect();
         for (name, why) in missed {
             plan.miss(&name, why);
@@ -247,19 +250,19 @@ async fn messages(
     Ok((rows, unread))
 }
 
-/// What RabbitMQ still has of a queue, once it has taken back what a copy held, or has let go of the consumers of a move.
+/// Returns a queue's count in RabbitMQ, once it has requeued a copy's messages or removed a move's consumers.
 async fn still_there(from: &Link, reached: &Reached) -> Result<Count, ImportError> {
     let (copy, moved) = (reached.of.copy, reached.moved);
     count_when(from, &reached.queue, move |now| if copy { now.messages >= moved } else { now.consumers == 0 }).await
 }
 
-/// What FerryMQ has of a queue, once that is as many as expected. Where programs consume from it, what there is.
+/// Returns the count of `queue` in FerryMQ once it reaches `expected`, or at once if the queue has consumers.
 async fn all_there(to: &Link, queue: &str, expected: u64) -> Result<Count, ImportError> {
     count_when(to, queue, move |now| now.messages >= expected || now.consumers > 0).await
 }
 
-/// What a queue has, once that is as expected or [`COMING_BACK`] is over: what was held comes back a moment after it is
-/// given back, and a broker that leads a queue may be a moment ahead of the one that is asked.
+/// Returns the count of `queue` once `is_expected` holds or [`COMING_BACK`] has passed. Requeued messages take a moment
+/// to reappear, and the broker that answers may lag slightly behind the queue's leader.
 async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> bool) -> Result<Count, ImportError> {
     let (channel, began) = (link.channel().await?, Instant::now());
     loop {
@@ -271,7 +274,7 @@ async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> boo
     }
 }
 
-/// What is wrong with what FerryMQ has; an empty text where nothing is.
+/// Verifies the queue's messages in FerryMQ. Returns the problem, or an empty string if there is none.
 async fn verify(
     errand: &Errand,
     to: &Link,
@@ -295,7 +298,7 @@ async fn verify(
     let Some(found) = walk(errand, to, reached, &errand.rules(queue).await?, 0).await? else {
         return Ok(format!("it {NOT_READ}; do without --verify"));
     };
-    // They are back before anybody looks.
+    // Wait for the requeued messages, so that nobody sees them missing.
     all_there(to, &reached.queue, expected).await?;
     if found.holds(reached) {
         return Ok(String::new());

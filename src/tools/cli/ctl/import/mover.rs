@@ -1,4 +1,5 @@
-//! Moves or copies the messages of one queue: read, published, confirmed, written down, acknowledged; slice by slice.
+//! Moves or copies the messages of one queue, slice by slice: read, publish, await confirms, save progress,
+//! acknowledge.
 //!
 //! ```text
 //!   RabbitMQ --slice--> Publishing --FerryMQ confirms--> Confirmed --RabbitMQ took the acknowledgement--> Settled
@@ -6,7 +7,7 @@
 //!                          +------- stopped, or a connection lost: `catch_up` looks what became of it ------+
 //! ```
 //!
-//! Invariant: a message is acknowledged in RabbitMQ only once it is written down that FerryMQ confirmed it.
+//! Invariant: a message is acknowledged in RabbitMQ only after FerryMQ's confirm is recorded on disk.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -31,16 +32,17 @@ use super::{
     writer::Writer,
 };
 
-/// Connections that may be lost one after the other without a message in between.
+/// How many connections may be lost in a row without a message being moved.
 const TRIES: u32 = 5;
-/// Before the first new one; doubled before each one after it.
+/// The pause before the first reconnect. It doubles for each further one.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Moves the messages of a queue until those are moved that it has now, or it is empty.
+/// Moves the messages that `queue` has now, or stops earlier if it is empty.
 ///
 /// # Errors
 ///
-/// Where a side refuses, is silent, or is lost again and again; or a message cannot be read, or FerryMQ would not take it.
+/// Fails if a broker refuses, times out or keeps disconnecting, or if a message is unreadable or FerryMQ would refuse
+/// it.
 pub(super) async fn run(
     errand: &Errand,
     links: &mut Links,
@@ -80,7 +82,7 @@ async fn attempt(
     let writer = Writer::new(to, &queue.name).await?;
     let written = errand.folder.read(&errand.of, &queue.name)?;
     let mut count = if written.is_some() {
-        // What it held when it was stopped is on its way back.
+        // The unsettled messages of the interrupted attempt are still being requeued.
         from.settled_count(reader.channel(), &queue.name).await?
     } else {
         from.count(reader.channel(), &queue.name).await?
@@ -100,10 +102,11 @@ async fn attempt(
             Reached::begun(&errand.of, &queue.name, left, there)
         }
     };
-    // By what was written down, as to look is one time more; at half, as nothing is known of what never arrived. Who insists
-    // has one try: there is a goal from the first one on.
+    // Use the saved delivery count, because reading a message would raise it. Stop at half the limit, because the
+    // counts of deliveries that never arrived are unknown. `--despite-delivery-limit` allows one attempt: the first one
+    // sets `goal`.
     let insists = errand.despite_delivery_limit && goal.is_none();
-    // A limit of 0 leaves nothing of what is given back: all that a copy reads, and the slice at which a move fails.
+    // A limit of 0 drops every requeued message: all that a copy reads, and the slice at which a move fails.
     let reads = left > 0 || (errand.of.copy && reached.goal > 0);
     if let Some(limit) = queue.delivery_limit.filter(|_| !insists)
         && (reached.deliveries >= limit.div_ceil(2).max(1) || (reads && limit == 0))
@@ -136,14 +139,15 @@ async fn attempt(
         mover.ours = Amount { messages: mover.reached.moved, bytes: mover.reached.bytes };
     }
     let now = if errand.of.copy {
-        // RabbitMQ has kept what was copied, and counts it.
+        // RabbitMQ still has the copied messages, so `left` includes them.
         mover.reached.goal.max(left)
     } else {
         let known = u64::try_from(mover.reached.known.len()).unwrap_or(u64::MAX);
         mover.reached.moved + left.saturating_sub(known)
     };
     mover.reached.goal = *goal.get_or_insert(now);
-    // A quorum queue takes back no slice that was read when its leader changes, and its totals are too old to tell.
+    // A quorum queue does not requeue slices already read when its leader changes, and its totals are too stale for
+    // this check.
     mover.carry_on((errand.of.copy && !queue.is_quorum).then_some(totals)).await
 }
 
@@ -160,19 +164,19 @@ struct Mover<'a> {
     writer: Writer<'a>,
     window: Window,
     reached: Reached,
-    /// How often RabbitMQ hands out a message that is given back, before it drops it.
+    /// How often RabbitMQ delivers a requeued message before it drops it.
     limit: Option<u64>,
     rules: Rules,
     /// What was published since the queue was last seen empty in FerryMQ.
     ours: Amount,
-    /// Whether this try is among the deliveries that are written down.
+    /// Whether the saved delivery count includes this attempt.
     is_counted: bool,
     /// The digests of the last slice that this try acknowledged.
     acknowledged: HashSet<Digest>,
 }
 
 impl Mover<'_> {
-    /// Finds out what became of what was under way when this was stopped; RabbitMQ has `left` messages.
+    /// Resolves the messages that were in flight when the import was interrupted. RabbitMQ has `left` messages.
     async fn catch_up(&mut self, left: u64) -> Result<(), ImportError> {
         match self.reached.stage.clone() {
             Stage::Settled => {}
@@ -195,11 +199,12 @@ impl Mover<'_> {
         if self.errand.of.copy { self.pass_over_copied(left).await } else { Ok(()) }
     }
 
-    /// What FerryMQ stored of `count` messages that it did not confirm.
+    /// Returns which of `count` unconfirmed messages FerryMQ has stored.
     async fn stored(&mut self, count: u64) -> Result<Vec<(Digest, u64)>, ImportError> {
         let (queue, confirmed) = (&self.reached.queue.clone(), self.reached.there_before + self.reached.moved);
         let now = self.to.settled_count(&self.to.channel().await?, queue).await?;
-        // A program takes what is in front first. Where nothing was in front of these, it may have taken those that are missing.
+        // Consumers take from the head of the queue. If nothing was ahead of these messages, the missing ones may have
+        // been consumed.
         let taken = if confirmed == 0 { count.saturating_sub(now.messages) } else { 0 };
         if now.consumers == 0 && now.messages == confirmed {
             self.reached.doubled += if self.reached.may_expire { count } else { taken };
@@ -209,7 +214,8 @@ impl Mover<'_> {
         if now.consumers == 0 && now.messages > confirmed {
             match walk(self.errand, self.to, &mut self.reached, &self.rules, count).await? {
                 Some(found) if found.holds(&self.reached) => {
-                    // Where messages of others came in between, or reading stalled, as many of these may be behind what was read.
+                    // If other publishers' messages came in between, or reading stalled, as many of ours may lie beyond
+                    // the part that was read.
                     let not_found = count.saturating_sub(u64::try_from(found.behind.len()).unwrap_or(u64::MAX));
                     self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages) + taken);
                     return Ok(found.behind);
@@ -230,9 +236,10 @@ impl Mover<'_> {
         Ok(Vec::new())
     }
 
-    /// Reads again what was copied before, as RabbitMQ has kept it; it has `left` messages.
+    /// Reads past the messages that were already copied, which RabbitMQ has kept. It has `left` messages.
     async fn pass_over_copied(&mut self, left: u64) -> Result<(), ImportError> {
-        // Not by asking again: what comes after its consumer has gone is given back, which counts, and can change the order.
+        // Wait rather than retry: a delivery that arrives after its consumer is gone is requeued, which raises its
+        // delivery count and can change the order.
         self.reader.count_on(left.min(self.reached.moved));
         let (mut passed, mut digest) = (0, Digest::default());
         let errand = self.errand;
@@ -256,7 +263,8 @@ impl Mover<'_> {
         if digest == self.reached.digest { Ok(()) } else { Err(changed(&self.reached)) }
     }
 
-    /// Moves messages until the goal is reached, or there are no more. With `totals`, all that was read must still be held then.
+    /// Moves messages until the goal is reached or none are left. With `totals`, then checks that all messages read are
+    /// still unsettled.
     async fn carry_on(mut self, totals: Option<&mut Totals>) -> Result<Reached, ImportError> {
         let mut may_go_on = Ok(());
         while may_go_on.is_ok() {
@@ -265,7 +273,8 @@ impl Mover<'_> {
             if most == 0 {
                 break;
             }
-            // Before reading, as RabbitMQ counts what is given back. Messages that FerryMQ has already need no room.
+            // Check before reading, because RabbitMQ counts each requeue. Messages that FerryMQ already has need no
+            // room.
             let there =
                 self.count_with_room(Amount { messages: u64::from(self.reached.known.len() == 0), bytes: 0 }).await?;
             let room = usize::try_from(self.rules.room(there.messages)).unwrap_or(usize::MAX);
@@ -273,7 +282,8 @@ impl Mover<'_> {
             if messages.is_empty() {
                 break;
             }
-            // Before it refuses: RabbitMQ drops those that are at their limit when it gets them back.
+            // Publish before checking the delivery limit: RabbitMQ drops messages at their limit when they are
+            // requeued.
             self.carry(&messages).await?;
             self.tell_of_dropped(&messages);
             may_go_on = self.refuse_worn_out(&messages);
@@ -295,7 +305,8 @@ impl Mover<'_> {
         let mut known = self.reached.known.clone();
         let is_new = |message: &&Message| !known.take(&message.digest, message.redelivered);
         let new: Vec<&Message> = messages.iter().filter(is_new).collect();
-        // Before any is published: FerryMQ's refusal would leave those in front of it in doubt, at each run.
+        // Check all before publishing any: a refusal by FerryMQ would leave the earlier messages in doubt, on every
+        // run.
         for message in &new {
             message.check(self.errand.user()).map_err(|reason| ImportError::Unfit {
                 queue: self.reached.queue.clone(),
@@ -304,12 +315,12 @@ impl Mover<'_> {
                 reason,
             })?;
         }
-        // RabbitMQ does not say that it took a slice back, or lost its acknowledgement. These are published all the same, as
-        // another message may have the same digest.
+        // RabbitMQ does not report that it requeued a slice or lost its acknowledgement. Such messages are published
+        // anyway, because a different message may have the same digest.
         let again =
             new.iter().filter(|message| message.redelivered && self.acknowledged.contains(&message.digest)).count();
         self.reached.doubled += u64::try_from(again).unwrap_or(u64::MAX);
-        // What it hands out again later shows only at the end, in the numbers.
+        // Later redeliveries only show in the final counts.
         let redelivered = new.iter().filter(|message| message.redelivered).count();
         self.reached.redelivered += u64::try_from(redelivered - again).unwrap_or(u64::MAX);
         if !new.is_empty() {
@@ -366,19 +377,20 @@ impl Mover<'_> {
         ))
     }
 
-    /// Acknowledges these and all before them at once, and waits until RabbitMQ took it; a copy acknowledges nothing.
+    /// Acknowledges `messages` and all earlier ones at once, and waits until RabbitMQ has processed that. A copy
+    /// acknowledges nothing.
     async fn acknowledge(&self, messages: &[Message]) -> Result<(), ImportError> {
         let Some(last) = messages.last().filter(|_| !self.errand.of.copy) else { return Ok(()) };
         let channel = self.reader.channel();
         let done = async {
             channel.basic_ack(last.tag, BasicAckOptions { multiple: true }).await?;
-            // Answered in its turn, unlike the acknowledgement.
+            // Unlike the acknowledgement, this gets a reply, and it is processed in order.
             channel.basic_qos(1, BasicQosOptions::default()).await
         };
         done.await.map_err(|error| self.reader.fault("acknowledgements", &error))
     }
 
-    /// What was moved is not handed out again; what was copied is, to each run.
+    /// Resets the delivery count of a move. Moved messages are not redelivered; copied ones are, on every run.
     fn count_anew(&mut self) {
         if !self.errand.of.copy {
             (self.reached.deliveries, self.is_counted) = (0, false);
@@ -392,7 +404,8 @@ impl Mover<'_> {
 
     async fn read(&mut self, most: usize) -> Result<Vec<Message>, ImportError> {
         let (folder, reached) = (&self.errand.folder, &mut self.reached);
-        // Written down before, and as they come: RabbitMQ counts a read that breaks off as well.
+        // Save the delivery count before reading and as messages arrive, because RabbitMQ also counts an interrupted
+        // read.
         if most > 0 && !self.is_counted {
             self.is_counted = true;
             reached.deliveries += 1;
@@ -416,7 +429,7 @@ impl Mover<'_> {
         Ok(messages)
     }
 
-    /// Ends a copy at half of the delivery limit, as to see this is one time more.
+    /// Ends a copy at half the delivery limit, because reading the count costs another delivery.
     fn refuse_worn_out(&self, messages: &[Message]) -> Result<(), ImportError> {
         let deliveries = messages.iter().map(|message| message.deliveries).max().unwrap_or(0);
         match self.limit {
@@ -427,7 +440,7 @@ impl Mover<'_> {
         }
     }
 
-    /// Says how many of these, which were copied, are at their delivery limit.
+    /// Reports how many of the copied `messages` are at their delivery limit.
     fn tell_of_dropped(&self, messages: &[Message]) {
         let Some(limit) = self.limit else { return };
         let dropped = messages.iter().filter(|message| message.deliveries >= limit).count();

@@ -1,4 +1,4 @@
-//! What is to be made in FerryMQ of what RabbitMQ has, and what is not: decided here, done elsewhere.
+//! Decides which of RabbitMQ's objects to create in FerryMQ and which to skip. Other modules carry out the plan.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::{
     topology::{self, Vertex},
 };
 
-/// Arguments of a queue that FerryMQ has as well.
+/// The queue arguments that FerryMQ supports.
 const TAKEN: [&str; 11] = [
     "x-queue-type",
     "x-quorum-initial-group-size",
@@ -25,9 +25,9 @@ const TAKEN: [&str; 11] = [
     "x-single-active-consumer",
     "x-consumer-timeout",
 ];
-/// The same, of a stream.
+/// The stream arguments that FerryMQ supports.
 const TAKEN_OF_STREAMS: [&str; 4] = ["x-queue-type", "x-initial-cluster-size", "x-max-age", "x-max-length-bytes"];
-/// Arguments that say how RabbitMQ keeps a queue, and nothing of what it does.
+/// Arguments that tune how RabbitMQ stores a queue and do not affect its behaviour.
 const TUNING: [&str; 7] = [
     "x-queue-mode",
     "x-queue-version",
@@ -41,18 +41,18 @@ const TUNING: [&str; 7] = [
 /// The type of a delayed exchange.
 const DELAYED: &str = "x-delayed-message";
 
-/// What is to be done.
+/// What an import creates and what it skips.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
-    /// The settings of the virtual host, where it has any.
+    /// The settings of the virtual host, if it has any.
     pub(super) host: Option<VirtualHost>,
     pub(super) policies: Vec<Policy>,
     pub(super) exchanges: Vec<NewExchange>,
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
     pub(super) left: Vec<Left>,
-    /// Whether RabbitMQ has queues that its list left out, or that came after it, or messages that stay for now: in a
-    /// queue where they wait for a retry or a delay, or in an exchange that delays them.
+    /// Whether RabbitMQ has queues that its listing missed or that were created later, or messages that stay there for
+    /// now: in a retry or delay queue, or in a delayed exchange.
     pub(super) needs_another_run: bool,
 }
 
@@ -72,15 +72,15 @@ pub(super) struct NewExchange {
 pub(super) struct NewQueue {
     pub(super) name: String,
     pub(super) durable: bool,
-    /// Those that FerryMQ has as well.
+    /// The arguments that FerryMQ supports.
     pub(super) arguments: Map<String, Value>,
     /// Whether its messages are moved: not those of a stream, nor those that may wait to be dead-lettered.
     pub(super) has_messages: bool,
     /// Whether RabbitMQ keeps it as a quorum queue.
     pub(super) is_quorum: bool,
-    /// Bytes of a message in the mean; 0 where that is not known.
+    /// The average message size in bytes; 0 if unknown.
     pub(super) mean_bytes: u64,
-    /// How often RabbitMQ hands out a message of it before it drops it.
+    /// How often RabbitMQ delivers one of its messages before it drops it.
     pub(super) delivery_limit: Option<u64>,
     /// Its time to live, expiry, lengths, overflow and dead-letter settings in RabbitMQ, by arguments and policies.
     pub(super) in_rabbitmq: Attributes,
@@ -98,7 +98,7 @@ pub(super) struct NewBinding {
     pub(super) arguments: Map<String, Value>,
 }
 
-/// What is not carried over, or not as it is.
+/// An item that is not imported, or not unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Left {
     pub(super) kind: &'static str,
@@ -111,7 +111,7 @@ impl Plan {
         self.left.push(Left { kind, name: name.to_owned(), why: why.into() });
     }
 
-    /// Notes a queue that another run would take, or one that was made and whose messages still wait.
+    /// Records a queue that needs another run: it was missed, or it was created and its messages are still in RabbitMQ.
     pub(super) fn miss(&mut self, name: &str, why: &str) {
         if self.queues.iter().any(|queue| queue.name == name) {
             self.leave("messages", name, "at the end it has messages in RabbitMQ, or cannot be counted");
@@ -122,8 +122,8 @@ impl Plan {
     }
 }
 
-/// Plans all exchanges, queues and bindings; or, where queues are named, these, what routes to them, and where their dead
-/// letters go.
+/// Plans all exchanges, queues and bindings. If `only` names queues, plans just those, what routes to them, and their
+/// dead-letter targets.
 pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     let mut plan = Plan::default();
     let named: Vec<_> = only.iter().map(|name| Vertex::Queue(name)).collect();
@@ -138,7 +138,8 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     for queue in definitions.queues.iter().filter(|queue| is_wanted(Vertex::Queue(&queue.name))) {
         plan_queue(queue, default_type, only, &broken, &mut plan);
     }
-    // Those that expire into others come last, so that their dead letters do not get between the messages of these.
+    // Queues that expire into others come last, so that their dead letters do not interleave with the targets' own
+    // messages.
     plan.queues.sort_by_cached_key(|queue| {
         let rules = &queue.in_rabbitmq;
         (rules.dead_letter_exchange.as_ref().map(|_| rules.message_ttl.is_some()), queue.name.clone())
@@ -158,8 +159,8 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     plan
 }
 
-/// Queues are listed page by page: for each that goes meanwhile, another slips to a page that was read. Bindings come at once,
-/// and every queue has one to the default exchange.
+/// Finds queues that the paginated listing missed: each queue deleted meanwhile shifts another to a page already read.
+/// Bindings are listed in one response, and every queue has one to the default exchange.
 fn leave_unlisted(definitions: &Definitions, plan: &mut Plan) {
     let listed: BTreeSet<&str> = definitions.queues.iter().map(|queue| &*queue.name).collect();
     for Binding { source, destination, .. } in &definitions.bindings {
@@ -266,7 +267,8 @@ fn plan_messages(queue: &Queue, is_named: bool, plan: &mut Plan) -> bool {
         );
         plan.leave("expiry", name, why);
     }
-    // Nothing tells a queue for delays from one for work whose consumers are stopped: who names it knows.
+    // A delay queue looks the same as a work queue with stopped consumers. A user who names the queue knows which it
+    // is.
     if is_named || !queue.passes_on_what_expires() {
         return true;
     }
@@ -304,7 +306,7 @@ fn plan_exchange(exchange: &Exchange, plan: &mut Plan) {
     plan.exchanges.push(NewExchange { name, kind, durable, auto_delete, internal, arguments });
 }
 
-/// Also where none are counted: each node keeps its own, and tells only of these.
+/// Warns about delayed messages even if the count is 0: each node stores and reports only its own.
 fn leave_delayed(exchange: &Exchange, plan: &mut Plan) {
     let count = exchange.messages_delayed.map_or_else(|| "number not known".to_owned(), |count| count.to_string());
     let why = format!(
@@ -327,7 +329,7 @@ fn is_supported(exchange: &Exchange) -> bool {
 
 fn plan_binding(binding: &Binding, made: &BTreeSet<Vertex<'_>>, plan: &mut Plan) {
     let Binding { source, destination, destination_type, routing_key, arguments } = binding.clone();
-    // Every queue is bound to the default exchange by its name. Why a destination is not made is said of that.
+    // Every queue is bound to the default exchange by its name. A skipped destination has its own line in the report.
     if source.is_empty() || !made.contains(&topology::destination(binding)) {
         return;
     }

@@ -1,4 +1,4 @@
-//! What is told while messages are moved: a line every few seconds, on the standard error.
+//! Prints a progress line to standard error every few seconds while messages are moved.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -7,10 +7,10 @@ use std::{
 
 use tokio::task::JoinHandle;
 
-/// Between two lines.
+/// The interval between lines.
 const EVERY: Duration = Duration::from_secs(3);
 
-/// Tells how far it is, until it is dropped.
+/// Prints the progress until it is dropped.
 pub(super) struct Progress {
     now: Arc<Mutex<Option<Now>>>,
     task: JoinHandle<()>,
@@ -31,13 +31,13 @@ impl Progress {
         Self { now, task }
     }
 
-    /// Queue `queue` has come so far.
+    /// Records the progress of `queue`.
     pub(super) fn at(&self, queue: &str, moved: u64, goal: u64, bytes: u64) {
         let now = Now { queue: queue.to_owned(), moved, goal, bytes };
         *self.now.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
     }
 
-    /// Something that is to be known at once.
+    /// Prints `line` immediately.
     pub(super) fn say(&self, line: &str) {
         eprintln!("import: {line}");
     }

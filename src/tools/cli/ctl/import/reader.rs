@@ -1,11 +1,11 @@
-//! Reads a queue in order, a slice at a time, and leaves open what becomes of the messages.
+//! Reads a queue in order, a slice at a time. The caller settles the messages.
 //!
-//! Each slice has a consumer of its own, which is gone before the slice is worked on: the broker holds what was read and
-//! not settled, and hands out no more than was asked for. So memory is bounded by one slice, also where nothing is settled
-//! until the end, and whatever is marked as handed out before was in the slice that was under way.
+//! Each slice has its own consumer, which is cancelled before the slice is processed. The broker keeps the unsettled
+//! messages and delivers no more than requested. So memory is bounded by one slice, even if nothing is settled until
+//! the end, and any message marked as redelivered was in the slice that was in flight.
 //!
-//! Invariant: all that RabbitMQ handed out on the channel before a slice's last message is in that slice or an earlier one, so
-//! that to acknowledge up to there takes nothing that was not read.
+//! Invariant: everything that RabbitMQ delivered on the channel before a slice's last message is in that slice or an
+//! earlier one, so acknowledging up to that message never removes an unread one.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use lapin::{
 
 use super::{ImportError, link::Link, side::Side};
 
-/// Without a message for so long, it is looked whether there are any.
+/// After this long without a delivery, the reader checks whether the queue has messages.
 const IDLE: Duration = Duration::from_millis(200);
 
 /// The delivery tags of a channel of RabbitMQ, which count from 1 across all of its consumers.
@@ -29,12 +29,13 @@ struct Tags {
 }
 
 impl Tags {
-    /// Takes those of the next slice.
+    /// Checks and records the tags of the next slice.
     ///
     /// # Errors
     ///
-    /// Where one is left out: a quorum queue before RabbitMQ 3.10 can deliver after `cancel-ok`, and the client library drops
-    /// that without a word. It counts as a lost connection, as to close that gives those messages back.
+    /// Fails if a tag is skipped: a quorum queue before RabbitMQ 3.10 can deliver after `cancel-ok`, and the client
+    /// library silently drops that delivery. This counts as a lost connection, because closing the connection requeues
+    /// those messages.
     fn follow(&mut self, queue: &str, tags: impl IntoIterator<Item = u64>) -> Result<(), ImportError> {
         for tag in tags {
             if tag != self.last + 1 {
@@ -47,14 +48,14 @@ impl Tags {
     }
 }
 
-/// A queue that is read.
+/// Reads one queue.
 pub(super) struct Reader<'a> {
     link: &'a Link,
     channel: Channel,
     queue: &'a str,
     slices: u64,
     is_stalled: bool,
-    /// Messages that are known to be there, and have not come yet.
+    /// The number of messages that are known to exist and have not arrived yet.
     due: u64,
     tags: Tags,
 }
@@ -62,7 +63,7 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// # Errors
     ///
-    /// Where the connection is lost.
+    /// Fails if the connection is lost.
     pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
         Ok(Self {
             link,
@@ -80,25 +81,25 @@ impl<'a> Reader<'a> {
         &self.channel
     }
 
-    /// Whether FerryMQ has more messages and handed out none within the link's patience, as it does where it has no memory
-    /// for more that are not settled.
+    /// Returns whether FerryMQ has more messages but delivered none within the link's timeout. That happens when it has
+    /// no memory for more unsettled messages.
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled
     }
 
-    /// So many are waited for as long as the link's patience, also where none is counted as ready: a quorum queue's leader
-    /// counts none once it has handed out the last ones, which may still be on their way.
+    /// Makes the reader wait for `messages` deliveries, up to the link's timeout, even if the ready count is 0. A
+    /// quorum queue's leader reports 0 once it has sent the last messages, which may still be in flight.
     pub(super) fn count_on(&mut self, messages: u64) {
         self.due = messages;
     }
 
-    /// The next messages; fewer than `most` only where there are no more, or it [is stalled](Self::is_stalled). Each is shown
-    /// to `note` as it comes.
+    /// Returns the next messages: fewer than `most` only if there are no more, or the reader [is
+    /// stalled](Self::is_stalled). Calls `note` for each as it arrives.
     ///
     /// # Errors
     ///
-    /// Where the connection is lost, reading is refused, a message cannot be read, or RabbitMQ has messages and none
-    /// comes, or handed out some that did not arrive; those of `note`.
+    /// Fails if the connection is lost, consuming is refused, a message is unreadable, or `note` fails. Also fails if
+    /// RabbitMQ has messages but delivers none, or if some of its deliveries did not arrive.
     pub(super) async fn slice(
         &mut self,
         most: u16,
@@ -137,7 +138,7 @@ impl<'a> Reader<'a> {
                 Ok(None) => return Err(self.gone()),
                 Err(_) => {
                     let count = self.link.count(&self.channel, self.queue).await?;
-                    // A true count has this consumer in it.
+                    // A real count includes this consumer.
                     let is_answered = !self.link.may_be_unanswered(count);
                     let is_late = last.elapsed() >= self.link.patience;
                     if is_answered && count.messages == 0 && (self.due == 0 || is_late) {
@@ -155,7 +156,7 @@ impl<'a> Reader<'a> {
             }
         }
         self.channel.basic_cancel(tag.as_str().into(), Default::default()).await.map_err(|error| fault(&error))?;
-        // What was on its way; the prefetch bounds it.
+        // Collect the deliveries that were in flight. The prefetch bounds their number.
         while let Some(delivery) = consumer.next().await {
             let delivery = delivery.map_err(|error| fault(&error))?;
             note(&delivery)?;
@@ -167,17 +168,17 @@ impl<'a> Reader<'a> {
         Ok(slice)
     }
 
-    /// Gives back all that was read and not settled.
+    /// Requeues all unsettled messages.
     pub(super) async fn give_back(self) {
         if self.link.side == Side::FerryMq {
             // Unlike a closed channel, a nack does not count towards the delivery limit.
             let _ = self.channel.basic_nack(0, BasicNackOptions { multiple: true, requeue: true }).await;
         }
-        // Where the connection is lost, that gives it back.
+        // If the connection is lost, the messages are requeued anyway.
         let _ = self.channel.close(200, "given back".into()).await;
     }
 
-    /// What an error of the client library means, where it comes of settling.
+    /// Converts an error that the client library returned while settling.
     pub(super) fn fault(&self, what: &str, error: &lapin::Error) -> ImportError {
         self.link.fault(&format!("{what} of queue '{}'", self.queue), error)
     }

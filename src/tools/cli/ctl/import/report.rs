@@ -1,4 +1,4 @@
-//! What is printed at the end.
+//! The final report of an import.
 
 use std::path::PathBuf;
 
@@ -13,15 +13,15 @@ use crate::{
     table::{Table, pairs},
 };
 
-/// What is not carried over without being named.
+/// A note on what is neither imported nor listed individually.
 const NOT_LOOKED_AT: &str =
     "not looked at: shovels and federation (rabbitmqctl list_parameters -p VHOST); with --queue, users\n";
 
-/// Over AMQP nothing tells whose a queue is, and a `Topic` may come later.
+/// AMQP does not show who owns a queue, and a `Topic` may be created later.
 const BINDINGS_OF_TOPICS: &str = "bindings: where a Topic has both the exchange and the queue, it removes those whose keys are \
                                   not in its `routingKeys`, and the queue gets no more by them; name every key there\n";
 
-/// A partition is declared with any retention, and over AMQP nothing tells which one it has.
+/// Declaring a partition succeeds with any retention, and AMQP does not show which one it has.
 const STREAMS_OF_TOPICS: &str = "streams: one that is there as a partition keeps the `retention` of its Topic, whatever it had in \
                                  RabbitMQ; compare the two\n";
 
@@ -29,33 +29,34 @@ const STREAMS_OF_TOPICS: &str = "streams: one that is there as a partition keeps
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) reached: Reached,
-    /// Where that is written down.
+    /// The progress file.
     pub(super) file: PathBuf,
     /// What RabbitMQ still has. Messages that its consumers hold are not counted.
     pub(super) left: Count,
-    /// Its messages together with those that are held, as its management API says; nothing where that does not.
+    /// The message count from RabbitMQ's management API, including unsettled messages; `None` if it reports none.
     pub(super) total: Option<u64>,
     /// What FerryMQ has.
     pub(super) now: Count,
-    /// What is wrong with that, where it was looked at; an empty text where nothing is.
+    /// The problem that verification found, or an empty string; `None` if the queue was not verified.
     pub(super) verified: Option<String>,
 }
 
 impl Row {
-    /// Whether RabbitMQ may have more than `left`. That is of no matter where a move has to be run again anyway.
+    /// Returns whether RabbitMQ may have more than `left`. That does not matter if a move has to run again anyway.
     pub(super) fn is_in_doubt(&self) -> bool {
         (self.reached.of.copy || self.left == Count::NOTHING)
             && self.total.is_none_or(|total| total > self.left.messages)
     }
 
-    /// Whether a copy ended before its goal though RabbitMQ has more than was copied: a quorum queue's leader counts none as
-    /// ready once it has handed out the last ones, which may take longer to come than they are waited for.
+    /// Returns whether a copy ended before its goal although RabbitMQ has more messages than were copied. A quorum
+    /// queue's leader reports none as ready once it has sent the last ones, and these may arrive after the reader stops
+    /// waiting.
     fn is_cut_short(&self) -> bool {
         self.reached.of.copy && self.reached.moved < self.reached.goal && self.left.messages > self.reached.moved
     }
 }
 
-/// What would be made.
+/// Formats what the plan creates.
 pub(super) fn plan(plan: &Plan) -> String {
     let mut table = Table::new(["KIND", "NAME", "AS"]);
     if let Some(host) = &plan.host {
@@ -81,7 +82,7 @@ pub(super) fn plan(plan: &Plan) -> String {
     format!("carried over:\n{table}\n{}", left(plan))
 }
 
-/// What is not carried over, or may not stay.
+/// Formats what is not imported, or may not last.
 pub(super) fn left(plan: &Plan) -> String {
     let of_bindings = if plan.bindings.is_empty() { "" } else { BINDINGS_OF_TOPICS };
     let mut kinds = plan.queues.iter().filter_map(|queue| queue.arguments.get("x-queue-type")?.as_str());
@@ -96,7 +97,7 @@ pub(super) fn left(plan: &Plan) -> String {
     format!("not carried over:\n{table}{NOT_LOOKED_AT}{of_bindings}{of_streams}")
 }
 
-/// The queues, and what is to be known of each.
+/// Formats the table of queues and the notes on each.
 pub(super) fn queues(rows: &[Row]) -> String {
     let mut table = Table::new(["QUEUE", "FOUND", "MOVED", "LEFT", "BEFORE", "NOW", "BYTES", "SHA-256", "VERIFIED"]);
     for Row { reached, left, now, verified, .. } in rows {
@@ -202,7 +203,8 @@ fn sentences(row: &Row) -> Vec<String> {
     told
 }
 
-/// Whether all is as it should be. After a copy RabbitMQ has everything still; after a move nothing is to wait for another run.
+/// Returns whether the import succeeded. After a copy, RabbitMQ still has everything; a move must leave nothing for
+/// another run.
 pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
     let is_all_moved =
         !plan.needs_another_run && rows.iter().all(|row| row.left.messages == 0 && row.left.consumers == 0);

@@ -12,8 +12,8 @@ use crate::{ctl::policies, table::pairs};
 const NEEDS_ADMIN: &str = "give --with-admin, or write it into spec.virtualHosts";
 const HIDDEN: &str = "not seen: only an administrator may (rabbitmqctl set_user_tags USER administrator)";
 
-/// Warns where a virtual host goes into one of another name, as others may go there too: nothing in FerryMQ tells whose a
-/// queue was. Gives the warning, to be said before anything is made as well.
+/// Warns if a virtual host is imported into one with another name: others may be imported there too, and FerryMQ does
+/// not record where a queue came from. Returns the warning, so that it can also be printed before anything is created.
 pub(super) fn leave_virtual_host(from: &str, to: &str, plan: &mut Plan) -> Option<String> {
     if from == to {
         return None;
@@ -56,7 +56,8 @@ pub(super) fn settings(host: &VirtualHost) -> String {
     pairs(all.into_iter().flatten())
 }
 
-/// Plans all policies, whichever queues are chosen. One of which no key is left is kept too: it may shield queues from another.
+/// Plans all policies, whichever queues are chosen. A policy with no keys left is kept too, because it may shield
+/// queues from another.
 pub(super) fn plan_policies(definitions: &Definitions, with_admin: bool, plan: &mut Plan) {
     for (all, operator) in [(&definitions.policies, false), (&definitions.operator_policies, true)] {
         for given in all.iter().flatten() {
@@ -85,8 +86,9 @@ pub(super) fn plan_policies(definitions: &Definitions, with_admin: bool, plan: &
     }
 }
 
-/// In RabbitMQ a queue passes over a whole policy that has a key of another type. Such keys are not kept, so `apply_to` has to
-/// say it: the policy would else give its limits to those queues, or displace the one with their dead-letter exchange.
+/// In RabbitMQ a queue ignores a whole policy that has a key for another queue type. Such keys are dropped, so
+/// `apply_to` must exclude those queues. Otherwise the policy would give them its limits, or displace the policy with
+/// their dead-letter exchange.
 fn plan_narrowed(policy: Policy, given: &definitions::Policy, plan: &mut Plan) {
     if policy.apply_to == ApplyTo::Exchanges || !(given.needs_stream() || given.needs_classic()) {
         plan.policies.push(policy);
@@ -107,7 +109,7 @@ fn plan_narrowed(policy: Policy, given: &definitions::Policy, plan: &mut Plan) {
     }
 }
 
-/// Says for each user what its `User` is to have, for the virtual host `host` of FerryMQ. Passwords cannot be carried over.
+/// Reports the `User` resource to write for each user, for FerryMQ's virtual host `host`. Passwords cannot be imported.
 pub(super) fn leave_users(definitions: &Definitions, host: &str, plan: &mut Plan) {
     let (Some(users), Some(permissions)) = (&definitions.users, &definitions.permissions) else {
         return plan.leave("users", "", HIDDEN);
@@ -150,7 +152,7 @@ fn restrictions(definitions: &Definitions, user: &str, host: &str) -> String {
     fields
 }
 
-/// A text as it is written in YAML.
+/// Quotes `text` for YAML.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

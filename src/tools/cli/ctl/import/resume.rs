@@ -1,25 +1,26 @@
-//! Which messages that RabbitMQ hands out are in FerryMQ already, after an import was stopped.
+//! Recognizes deliveries from RabbitMQ that an interrupted import has already put into FerryMQ.
 //!
-//! They are known by their digests, wherever in the queue they come: a quorum queue puts what it gets back behind what it
-//! got back before. Never takes one for there that might not be: of messages that cannot be told apart rather one comes
-//! twice.
+//! They are recognized by digest, at any position in the queue, because a quorum queue puts requeued messages after
+//! those requeued earlier. A message only counts as imported if that is certain: when messages cannot be told apart, a
+//! duplicate is preferred.
 
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 
-/// Messages that are in FerryMQ, and that RabbitMQ is to hand out once more: few slices at most.
+/// Messages that are in FerryMQ and that RabbitMQ will redeliver: a few slices at most.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Known(Vec<Digest>);
 
 impl Known {
-    /// Adds messages that FerryMQ stored without its confirm being heard: none was acknowledged.
+    /// Adds messages that FerryMQ stored but whose confirms never arrived. None of them was acknowledged.
     pub(super) fn add_stored(&mut self, digests: impl IntoIterator<Item = Digest>) {
         self.0.extend(digests);
     }
 
-    /// Adds messages that were being acknowledged, all at once: RabbitMQ has taken that or not. How many messages it has
-    /// now, beside how many it must have where it has not, says which. Returns how many may come twice, as that is not known.
+    /// Adds messages whose joint acknowledgement RabbitMQ may or may not have processed. Decides by comparing its count
+    /// `now` with `unless_taken`, the count if it has not. Returns how many may be duplicated because that is
+    /// inconclusive.
     pub(super) fn add_confirmed(&mut self, digests: Vec<Digest>, now: u64, unless_taken: u64) -> usize {
         if now == unless_taken {
             self.0.extend(digests);
@@ -28,24 +29,26 @@ impl Known {
         if unless_taken.checked_sub(now) == u64::try_from(digests.len()).ok() {
             return 0;
         }
-        // Others came or went, so that the number says nothing. Nor does a digest: another message may have the same.
-        // All of them, however few there are now: RabbitMQ does not count what it has yet to take back from a lost connection.
+        // Other messages came or went, so the count proves nothing. Nor does a digest, which another message may share.
+        // All may be duplicated, however low `now` is: RabbitMQ does not count messages that it has yet to requeue from
+        // a lost connection.
         digests.len()
     }
 
-    /// How many are still to come.
+    /// Returns how many redeliveries are still expected.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether this message is one of them; it is not waited for a second time. One that was never handed out before is none.
+    /// Returns whether the message is a known one, and stops expecting it. A message that is not `redelivered` never
+    /// matches.
     pub(super) fn take(&mut self, digest: &Digest, redelivered: bool) -> bool {
         let found = if redelivered { self.0.iter().position(|known| known == digest) } else { None };
         found.map(|at| self.0.remove(at)).is_some()
     }
 
-    /// There are no more messages. Returns how many have not come, and may come twice: a program has got them, and may give
-    /// them back. They are not waited for any longer, as another message may have the same digest by then.
+    /// Clears the list when there are no more messages, because a later message may have the same digest. Returns how
+    /// many never arrived and may be duplicated: another client received them and may requeue them.
     #[must_use]
     pub(super) fn forget(&mut self) -> usize {
         std::mem::take(&mut self.0).len()

@@ -1,6 +1,6 @@
 //! Decides what may be published to a queue whose rules in FerryMQ remove messages. Pure.
 //!
-//! A time to live begins anew in FerryMQ, so with the same rules no message goes earlier than it would have in RabbitMQ.
+//! A TTL restarts in FerryMQ, so with the same rules no message expires earlier than it would have in RabbitMQ.
 
 use ferrymq_admin_api::{Attributes, DeadLetterStrategy, Overflow};
 use serde_json::Value;
@@ -11,7 +11,7 @@ use super::{definitions::USUAL_DELIVERY_LIMIT, plan::NewQueue};
 #[derive(Debug)]
 pub(super) struct Rules {
     attributes: Attributes,
-    /// What expires fares as it would in RabbitMQ. Otherwise messages are moved without their `expiration`.
+    /// Expired messages are treated as in RabbitMQ. If not, messages are moved without their `expiration`.
     pub(super) keeps_expiration: bool,
     /// The failed deliveries that a message survives.
     pub(super) delivery_limit: Option<u64>,
@@ -49,7 +49,7 @@ impl Rules {
         self.attributes.message_ttl.is_some()
     }
 
-    /// Checks that time removes no message that RabbitMQ would keep or pass on.
+    /// Checks that no TTL or queue expiry drops a message that RabbitMQ would keep or dead-letter.
     pub(super) fn check_times(&self, in_rabbitmq: &Attributes) -> Result<(), &'static str> {
         let is_shorter = |here: Option<u64>, there: Option<u64>| here.unwrap_or(u64::MAX) < there.unwrap_or(u64::MAX);
         if is_shorter(self.attributes.message_ttl, in_rabbitmq.message_ttl)
@@ -70,13 +70,13 @@ impl Rules {
         Ok(())
     }
 
-    /// Returns how many more messages fit into the queue, which has so many that are `ready`.
+    /// Returns how many more messages fit into the queue when it has `ready` messages.
     pub(super) fn room(&self, ready: u64) -> u64 {
         self.attributes.max_length.map_or(u64::MAX, |most| most.saturating_sub(ready))
     }
 
-    /// Checks that `more` fits. AMQP counts no bytes, so those of a queue are known only while it has no more than the import
-    /// has published since it was empty, which is `ours`.
+    /// Checks that `more` fits. AMQP reports no byte counts, so a queue's size is known only while it holds no more
+    /// than `ours`, which the import has published since the queue was empty.
     pub(super) fn check_length(&self, ready: u64, ours: Amount, more: Amount) -> Result<(), &'static str> {
         if more.messages > self.room(ready) {
             return Err("it has reached its maximum length; let its consumers make room");

@@ -1,4 +1,4 @@
-//! RabbitMQ and FerryMQ: where each is, and whom to be there.
+//! The addresses and credentials for RabbitMQ and FerryMQ.
 
 use std::{fmt, net::Ipv6Addr, path::Path};
 
@@ -6,26 +6,26 @@ use lapin::uri::{AMQPScheme, AMQPUri};
 
 use super::{ImportError, arguments::Hidden};
 
-/// Seconds between two signs of life: a side that is silent is lost after twice as many.
+/// The heartbeat interval in seconds. A broker that is silent for twice as long counts as lost.
 const HEARTBEAT: u16 = 20;
 /// Milliseconds that opening a connection may take.
 const CONNECT: u64 = 10_000;
 /// The port of RabbitMQ's management API.
 const MANAGEMENT: u16 = 15_672;
-/// What the client library takes for the host where there is none, or an address of IPv6.
+/// The host that the client library substitutes for a missing host or an IPv6 address.
 const LOCALHOST: &str = "localhost";
 
-/// Which of the two.
+/// One of the two brokers of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// What is read.
+    /// The source.
     RabbitMq,
-    /// What is written.
+    /// The destination.
     FerryMq,
 }
 
 impl Side {
-    /// What names it when it is typed.
+    /// Returns the name of its command-line option.
     fn option(self) -> &'static str {
         match self {
             Self::RabbitMq => "from",
@@ -43,7 +43,7 @@ impl fmt::Display for Side {
     }
 }
 
-/// Where a side is, and whom to be there. It has a password, and is printed without it.
+/// The address and credentials for a broker. It is printed without the password.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     pub(super) side: Side,
@@ -51,11 +51,11 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads what was typed; the password comes from the file, else from the environment, else from the address.
+    /// Parses the address `typed`. The password comes from the file, else from the environment, else from the address.
     ///
     /// # Errors
     ///
-    /// Where the address is none, has no host, or asks for TLS; where the file cannot be read.
+    /// Fails if the address is invalid, has no host or asks for TLS, or if the file cannot be read.
     pub(super) fn new(side: Side, typed: &Hidden, password_file: Option<&Path>) -> Result<Self, ImportError> {
         let option = side.option();
         let mut uri: AMQPUri = typed.0.parse().map_err(|_| ImportError::Address { option })?;
@@ -105,13 +105,14 @@ impl Endpoint {
         &self.uri.authority.userinfo.password
     }
 
-    /// The management API that goes with it, where none is named.
+    /// Returns the default URL of its management API.
     pub(super) fn management(&self) -> String {
         format!("http://{}", self.host_with(MANAGEMENT))
     }
 }
 
-/// The host of an address that the client library takes for [`LOCALHOST`]; without brackets, as it is connected to.
+/// Returns the real host of an address that the client library parses as [`LOCALHOST`], without brackets, as needed to
+/// connect.
 fn meant_host(typed: &str) -> Option<String> {
     let authority = typed.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
     let place = authority.rsplit_once('@').map_or(authority, |(_, place)| place);

@@ -1,4 +1,4 @@
-//! How far a queue is, on the disk: what makes it safe to stop an import at any moment.
+//! The progress of each queue, saved on disk so that an import can safely stop at any moment.
 
 use std::{
     fs::{self, File},
@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{ImportError, digest::Digest, message::Without, resume::Known};
 
-/// The layout of these files.
+/// The format version of the progress files.
 const VERSION: u32 = 1;
 
-/// The folder with how far each queue is. Only one import at a time has it.
+/// The folder of progress files. Only one import at a time can use it.
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
-    /// Held as long as this is.
+    /// Locked until this is dropped.
     _lock: File,
 }
 
-/// What this is about, as it was when it was begun.
+/// The parameters with which the import was started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Move {
@@ -37,18 +37,18 @@ impl Move {
     }
 }
 
-/// How far a queue is.
+/// The progress of one queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Reached {
     #[serde(rename = "move")]
     pub(super) of: Move,
     pub(super) queue: String,
-    /// Messages that RabbitMQ had for us when it was begun.
+    /// The messages that were ready in RabbitMQ at the start.
     pub(super) found: u64,
-    /// Messages that FerryMQ had when it was begun; those that are imported come behind them.
+    /// The messages that FerryMQ had at the start. Imported messages follow them.
     pub(super) there_before: u64,
-    /// Where this run, or the last one, is to end: messages in all.
+    /// The total number of messages at which this run, or the last one, should end.
     pub(super) goal: u64,
     /// Messages that FerryMQ confirmed.
     pub(super) moved: u64,
@@ -56,39 +56,41 @@ pub(super) struct Reached {
     pub(super) bytes: u64,
     /// The digest of all of them, in their order.
     pub(super) digest: Digest,
-    /// What is under way.
+    /// The state of the slice in flight.
     pub(super) stage: Stage,
-    /// Messages that are counted as moved, and that RabbitMQ has all the same.
+    /// Messages that count as moved but are still in RabbitMQ.
     pub(super) known: Known,
     /// Messages that may be in FerryMQ twice.
     pub(super) doubled: u64,
     pub(super) without: Without,
-    /// How often RabbitMQ has handed out a message of the last slice, at most; 0 once that is moved. Of a copy: any message.
+    /// The highest number of times that RabbitMQ delivered a message of the last slice; 0 once the slice is moved. For
+    /// a copy, this covers all messages.
     #[serde(default)]
     pub(super) deliveries: u64,
-    /// Messages that came marked as handed out before, and were not counted in `doubled` for that.
+    /// Messages that arrived marked as redelivered and were not counted in `doubled` for that.
     #[serde(default)]
     pub(super) redelivered: u64,
     /// Some of what was published can expire in FerryMQ.
     #[serde(default)]
     pub(super) may_expire: bool,
-    /// Readings of the queue in FerryMQ that broke off. Each counts towards its delivery limit there.
+    /// The number of interrupted reads of the queue in FerryMQ. Each counts towards its delivery limit there.
     #[serde(default)]
     pub(super) broken_walks: u64,
 }
 
-/// What is under way, and in doubt where this is found by the next run.
+/// What is in flight. If the next run finds it in the file, its outcome is in doubt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "is")]
 pub(super) enum Stage {
-    /// Nothing: RabbitMQ took all acknowledgements.
+    /// Nothing is in flight: RabbitMQ has processed all acknowledgements.
     Settled,
-    /// So many messages go to FerryMQ, which may have any first part of them.
+    /// `count` messages are being published. FerryMQ may have stored any prefix of them.
     Publishing {
         /// How many at most.
         count: u64,
     },
-    /// FerryMQ has these, which are counted as moved, and RabbitMQ has taken their acknowledgement or not.
+    /// FerryMQ has these messages, and they count as moved. RabbitMQ may or may not have processed their
+    /// acknowledgement.
     Confirmed {
         /// Their digests.
         messages: Vec<Digest>,
@@ -98,7 +100,7 @@ pub(super) enum Stage {
 impl Folder {
     /// # Errors
     ///
-    /// Where it cannot be made, or another import has it.
+    /// Fails if the folder cannot be created or another import uses it.
     pub(super) fn open(path: &Path) -> Result<Self, ImportError> {
         let wrong = |error: io::Error| ImportError::State {
             path: path.to_owned(),
@@ -116,11 +118,11 @@ impl Folder {
         }
     }
 
-    /// How far a queue is; nothing where it was not begun.
+    /// Returns the progress of `queue`, or `None` if it was not started.
     ///
     /// # Errors
     ///
-    /// Where its file is damaged, or is about another move.
+    /// Fails if its file is damaged or belongs to another import.
     pub(super) fn read(&self, of: &Move, queue: &str) -> Result<Option<Reached>, ImportError> {
         let path = self.file(queue);
         let wrong = |reason: String| ImportError::State { path: path.clone(), reason };
@@ -148,22 +150,22 @@ impl Folder {
         Ok(Some(reached))
     }
 
-    /// Writes how far a queue is, in place of what was there; `synced` where it must outlive this machine's power. Else
-    /// an earlier one may be there after that, and is whole.
+    /// Replaces the saved progress of a queue. With `synced` it survives a power loss. Otherwise a power loss may leave
+    /// an earlier version, but an intact one.
     ///
     /// # Errors
     ///
-    /// Where it cannot be written.
+    /// Fails if the file cannot be written.
     pub(super) fn write(&self, reached: &Reached, synced: bool) -> Result<(), ImportError> {
         let path = self.file(&reached.queue);
         let part = path.with_extension("part");
         let write = || {
             let mut file = File::create(&part)?;
             file.write_all(&serde_json::to_vec(reached)?)?;
-            // In any case: its name may reach the disk before what is in it.
+            // Always sync, because the rename may reach the disk before the content.
             file.sync_data()?;
             fs::rename(&part, &path)?;
-            // Elsewhere a folder cannot be opened.
+            // Only Unix can open a folder.
             if synced && cfg!(unix) { File::open(&self.path)?.sync_all() } else { Ok(()) }
         };
         write().map_err(|error: io::Error| ImportError::State {
@@ -172,14 +174,14 @@ impl Folder {
         })
     }
 
-    /// The file of a queue: by its digest, as a queue may have any name.
+    /// Returns the progress file of `queue`. It is named by a digest, because a queue may have any name.
     pub(super) fn file(&self, queue: &str) -> PathBuf {
         self.path.join(format!("{}.json", Digest::of(&[queue.as_bytes()]).short()))
     }
 }
 
 impl Reached {
-    /// A queue that is about to be begun.
+    /// Returns the initial progress of a queue.
     pub(super) fn begun(of: &Move, queue: &str, found: u64, there_before: u64) -> Self {
         Self {
             of: of.clone(),
@@ -201,19 +203,21 @@ impl Reached {
         }
     }
 
-    /// How many messages RabbitMQ has where it has not taken the acknowledgement of a `window`, and no others came or went.
+    /// Returns RabbitMQ's expected count if it missed the acknowledgement of `window` messages and no others came or
+    /// went.
     pub(super) fn unless_taken(&self, window: usize) -> u64 {
         let known = u64::try_from(window + self.known.len()).unwrap_or(u64::MAX);
         (self.goal + known).saturating_sub(self.moved)
     }
 
-    /// How many messages may have been moved a second time as RabbitMQ forgot their acknowledgement, where it has `left` now.
-    /// Each of them is marked as handed out before, which a new one is not, and is one more than was found.
+    /// Returns how many messages may have been moved twice because RabbitMQ lost their acknowledgement, given that it
+    /// has `left` now. Unlike a new message, each is marked as redelivered, and each raises the total above `found` by
+    /// one.
     pub(super) fn moved_again(&self, left: u64) -> u64 {
         if self.of.copy { 0 } else { self.redelivered.min((self.moved + left).saturating_sub(self.found)) }
     }
 
-    /// One message more that FerryMQ has.
+    /// Records one more message as stored in FerryMQ.
     pub(super) fn add(&mut self, digest: &Digest, bytes: u64, without: Without) {
         self.moved += 1;
         self.bytes += bytes;

@@ -1,4 +1,4 @@
-//! The ways that messages take between RabbitMQ's exchanges and queues.
+//! The routes between RabbitMQ's exchanges and queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,14 +29,14 @@ pub(super) fn dead_letter_target(queue: &Queue) -> Option<Vertex<'_>> {
     })
 }
 
-/// Returns these, and all that their messages and dead letters can reach.
+/// Returns `from` and everything that their messages and dead letters can reach.
 pub(super) fn downstream<'a>(definitions: &'a Definitions, from: Vec<Vertex<'a>>) -> BTreeSet<Vertex<'a>> {
     let dead_letters =
         definitions.queues.iter().filter_map(|it| Some((Vertex::Queue(&it.name), dead_letter_target(it)?)));
     reachable(from, routes(definitions).chain(dead_letters))
 }
 
-/// Returns these, and all named exchanges that route to them, by however many others.
+/// Returns `of` and all named exchanges that route to them, directly or indirectly.
 pub(super) fn upstream<'a>(definitions: &'a Definitions, of: Vec<Vertex<'a>>) -> BTreeSet<Vertex<'a>> {
     reachable(of, routes(definitions).filter(|(from, _)| *from != Vertex::Exchange("")).map(|(from, to)| (to, from)))
 }

@@ -1,7 +1,7 @@
-//! What RabbitMQ's management API says that its queues have: the check on what AMQP counts.
+//! Queue totals from RabbitMQ's management API, which cross-check the counts from AMQP.
 //!
-//! AMQP's count leaves out what programs hold, and is 0 for a quorum queue whose leader does not answer. Totals miss
-//! neither, but those of a quorum queue are some five seconds old: where the two differ, both are asked again.
+//! AMQP's count excludes unsettled messages, and is 0 for a quorum queue whose leader does not answer. Totals have
+//! neither flaw, but a quorum queue's are about five seconds old. If the two differ, both are fetched again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,13 +21,13 @@ use super::{
     state::{Reached, Stage},
 };
 
-/// For so long one list serves all queues that seem empty: RabbitMQ asks each of its queues for it.
+/// How long one listing is reused for queues that seem empty. RabbitMQ queries every queue for a listing.
 const FRESH: Duration = Duration::from_secs(5);
-/// Between two lists, while they differ from what is counted.
+/// The interval between listings while they differ from the counts.
 const LOOK: Duration = Duration::from_millis(500);
-/// Why a queue that no plan has is missed.
+/// The reason reported for a missed queue that is not in the plan.
 const FILLED: &str = "it has messages, and was not listed when this began";
-/// The same, of one that does not serve.
+/// The reason reported if such a queue is unavailable.
 const UNCOUNTED: &str =
     "it was not listed when this began, and cannot be counted: see that its node runs, and that it has a leader";
 
@@ -35,12 +35,12 @@ const UNCOUNTED: &str =
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Total {
     ready: u64,
-    /// Those that are ready, and those that are handed out and not acknowledged.
+    /// Ready plus unacknowledged messages.
     all: u64,
 }
 
 impl Total {
-    /// Nothing where the queue does not serve: a node that has not led it since its start tells 0.
+    /// Returns `None` if the queue is unavailable: a node that has not led it since starting reports 0.
     fn of(queue: &Value) -> Option<Self> {
         let nodes = |key: &str| queue[key].as_array().map(Vec::len);
         let is_minority = nodes("online").zip(nodes("members")).is_some_and(|(online, members)| online <= members / 2);
@@ -65,11 +65,11 @@ impl Totals {
         Self { management, virtual_host: virtual_host.to_owned(), queues: BTreeMap::new(), listed: None }
     }
 
-    /// The `count` of a quorum queue where it can be believed, else a later one that can.
+    /// Returns the `count` of a quorum queue if it is reliable, or else a later count that is.
     ///
     /// # Errors
     ///
-    /// Where there is none within the link's patience, or RabbitMQ cannot be asked.
+    /// Fails if there is no reliable count within the link's timeout, or RabbitMQ cannot be queried.
     pub(super) async fn believed(
         &mut self,
         from: &Link,
@@ -84,7 +84,8 @@ impl Totals {
             }
             let is_late = began.elapsed() >= from.patience;
             match self.queues.get(queue).copied() {
-                // What is held may be what an earlier try held, and back by now. What stays held is told at the end.
+                // Unsettled messages may be from an earlier attempt, and requeued by now. Any that stay unsettled are
+                // reported at the end.
                 Some(total) if total.all == 0 || (is_late && total.ready == 0) => break,
                 _ if is_late => return Err(from.no_leader(queue)),
                 _ => self.listed = None,
@@ -95,13 +96,14 @@ impl Totals {
         Ok(count)
     }
 
-    /// How many messages a queue has that was counted as `left`. Where a move was stopped as it acknowledged, one window fewer
-    /// is also what is counted while RabbitMQ has yet to take that window back from the lost connection. So that is believed
-    /// only once the total says the same, or the count another thing; after `patience` the window is among what may come twice.
+    /// Returns the message count of a queue that was counted as `left`. If a move was interrupted while acknowledging,
+    /// a count that is one window lower may also mean that RabbitMQ has yet to requeue that window from the lost
+    /// connection. So this waits until the total agrees or the count changes. After `patience`, the window counts as
+    /// possibly duplicated.
     ///
     /// # Errors
     ///
-    /// Where RabbitMQ cannot be asked.
+    /// Fails if RabbitMQ cannot be queried.
     pub(super) async fn after_acknowledging<F: Future<Output = Result<Count, ImportError>>>(
         &mut self,
         reached: &mut Reached,
@@ -117,12 +119,13 @@ impl Totals {
         let began = Instant::now();
         loop {
             self.list().await?;
-            // An older total has the window in it, so that it only takes longer; unless it lacks what came just before.
+            // A stale total includes the window, so it only prolongs the wait, unless it lacks messages that arrived
+            // just before.
             if self.queues.get(&reached.queue).is_some_and(|total| total.all == left) {
                 return Ok(left);
             }
             let now = count_again().await?;
-            // Nothing is also the count of a quorum queue whose leader does not answer.
+            // A quorum queue whose leader does not answer also reports `Count::NOTHING`.
             if now.messages != left && now != Count::NOTHING {
                 return Ok(now.messages);
             }
@@ -134,13 +137,13 @@ impl Totals {
         }
     }
 
-    /// Makes sure that a copy still holds the `read` messages that it got of a classic queue by `channel`. One whose leader
-    /// changes takes them back without a word, and hands them out again in place of its last ones.
+    /// Checks that the `read` messages that a copy got from a classic queue on `channel` are still unsettled. When its
+    /// leader changes, such a queue silently requeues them, and redelivers them in place of its last messages.
     ///
     /// # Errors
     ///
-    /// Where RabbitMQ cannot be asked. [`ImportError::Lost`] where it took some back: the next try reads what was copied
-    /// again, and so finds out whether that did harm.
+    /// Fails if RabbitMQ cannot be queried. Returns [`ImportError::Lost`] if it requeued some: the next attempt rereads
+    /// the copied messages, and so finds out whether that did harm.
     pub(super) async fn check_held(
         &mut self,
         from: &Link,
@@ -148,12 +151,12 @@ impl Totals {
         queue: &str,
         read: u64,
     ) -> Result<(), ImportError> {
-        // Nothing is unread then, which spares a list for each queue.
+        // With no ready messages, nothing is unread. This saves a listing per queue.
         if from.count(channel, queue).await?.messages == 0 {
             return Ok(());
         }
         self.list().await?;
-        // That a queue has no total is told at the end.
+        // A missing total is reported at the end.
         if self.queues.get(queue).is_some_and(|total| total.all - total.ready < read) {
             let reason =
                 format!("it took back messages of queue '{queue}' that the copy held, as when its leader changes");
@@ -162,11 +165,11 @@ impl Totals {
         Ok(())
     }
 
-    /// Gives each row its total, once that is no more than what is left of it, or the link's patience is over.
+    /// Sets the `total` of each row. Retries until it is at most the row's `left`, or the link's timeout has passed.
     ///
     /// # Errors
     ///
-    /// Where RabbitMQ cannot be asked.
+    /// Fails if RabbitMQ cannot be queried.
     pub(super) async fn compare(&mut self, from: &Link, rows: &mut [Row]) -> Result<(), ImportError> {
         let (channel, began) = (from.channel().await?, Instant::now());
         loop {
@@ -177,7 +180,8 @@ impl Totals {
                 }
                 if row.is_in_doubt() {
                     let now = from.count(&channel, &row.reached.queue).await?;
-                    // The highest: the total is older, and has what has expired or was consumed since.
+                    // Keep the highest count: the total is older, and includes messages that have since expired or been
+                    // consumed.
                     if now.messages >= row.left.messages {
                         row.left = now;
                     }
@@ -190,19 +194,20 @@ impl Totals {
         }
     }
 
-    /// The queues that a plan would have now and `planned` has not moved, where they have messages or may have; and why each is
-    /// missed.
+    /// Returns the queues that a new plan would include, that `planned` has not moved, and that have or may have
+    /// messages. Each comes with the reason why it was missed.
     ///
     /// # Errors
     ///
-    /// Where RabbitMQ cannot be asked.
+    /// Fails if RabbitMQ cannot be queried.
     pub(super) async fn unplanned(
         &mut self,
         from: &Link,
         planned: &Plan,
     ) -> Result<Vec<(String, &'static str)>, ImportError> {
         let mut names = self.movable().await?;
-        // One whose messages wait is among them, as that list has neither arguments nor policies, and is counted too.
+        // That listing has no arguments or policies, so it includes queues whose messages were left to expire. They are
+        // counted too.
         for queue in planned.queues.iter().filter(|queue| queue.has_messages) {
             names.remove(&queue.name);
         }
@@ -219,7 +224,7 @@ impl Totals {
             };
             counts.push((name, counted));
         }
-        // In this order: a queue that has no total as it was deleted is not declared after that.
+        // The order matters: a queue that has no total because it was deleted is then also missing from `declared`.
         self.list().await?;
         let declared = self.movable().await?;
         Ok(missed(counts, &self.queues, &declared))
@@ -241,7 +246,7 @@ impl Totals {
     }
 }
 
-/// Those of the queues that were counted that are neither known to be empty nor deleted, and why each is missed.
+/// Returns the queues in `counts` that are neither known to be empty nor deleted, and why each was missed.
 fn missed(
     counts: Vec<(String, u64)>,
     totals: &BTreeMap<String, Total>,
@@ -250,7 +255,7 @@ fn missed(
     let mut missed = Vec::new();
     for (name, counted) in counts {
         let total = totals.get(&name);
-        // Both, as a total lacks what has just come, and a count what is held.
+        // Check both: a total lacks messages that just arrived, and a count lacks unsettled ones.
         if counted > 0 || total.is_some_and(|total| total.all > 0) {
             missed.push((name, FILLED));
         } else if total.is_none() && declared.contains(&name) {

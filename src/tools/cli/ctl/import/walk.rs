@@ -1,4 +1,4 @@
-//! Reads what FerryMQ has of a queue, and gives it back.
+//! Reads a queue's messages in FerryMQ and requeues them.
 
 use super::{
     Errand, ImportError, digest::Digest, link::Link, message::Message, reader::Reader, rules::Rules, state::Reached,
@@ -13,30 +13,32 @@ pub(super) const CUT_SHORT: &str = "FerryMQ hands out only as many messages that
 pub(super) const NOT_READ: &str =
     "is not read, as a lost connection could take its messages beyond their delivery limit";
 
-/// What was found behind the messages that were there before.
+/// What the queue holds after the messages that it had before the import.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Found {
     /// Messages that were read in all.
     pub(super) messages: u64,
-    /// The digest of as many as were moved.
+    /// The digest over as many messages as were moved.
     pub(super) digest: Digest,
-    /// The first ones behind these, and bytes of their bodies; without those that are known to be of other publishers.
+    /// The digests and body sizes of the first messages after the moved ones, except those known to be from other
+    /// publishers.
     pub(super) behind: Vec<(Digest, u64)>,
 }
 
 impl Found {
-    /// Whether what was moved is there, whole and in order.
+    /// Returns whether the moved messages are present, intact and in order.
     pub(super) fn holds(&self, reached: &Reached) -> bool {
         self.messages >= reached.there_before + reached.moved && self.digest == reached.digest
     }
 }
 
-/// Reads the messages of a queue, `most_behind` of which are told one by one. As none is settled, FerryMQ may hand out only
-/// the first ones of a deep queue: [`Found::messages`] says how many. Returns nothing where it is [`NOT_READ`].
+/// Reads the messages of a queue, and lists up to `most_behind` that follow the moved ones. Because none is settled,
+/// FerryMQ may deliver only the start of a long queue: [`Found::messages`] says how many. Returns `None` if the queue
+/// is [`NOT_READ`].
 ///
 /// # Errors
 ///
-/// Where the connection is lost, or reading is refused.
+/// Fails if the connection is lost or consuming is refused.
 pub(super) async fn walk(
     errand: &Errand,
     link: &Link,
@@ -64,7 +66,7 @@ pub(super) async fn walk(
         for delivery in slice {
             let message = Message::new(delivery, errand.user(), true);
             bytes += message.bytes();
-            // Its digest does not tell: a program may publish the same bytes again.
+            // The digest cannot decide this, because another client may publish the same bytes.
             let is_ours = may_be_imported(&message, &reached.queue);
             if is_ours && found.messages >= end {
                 found.behind.push((message.digest, message.bytes()));

@@ -1,11 +1,11 @@
-//! How many messages are under way at once. RabbitMQ can only be asked for a number of them, so that their bytes are guessed
-//! from those before: where large ones follow small ones, a whole window of them comes.
+//! Limits the messages in flight. RabbitMQ can only limit their number, so their size is estimated from earlier
+//! messages. If large messages follow small ones, a whole window of them arrives.
 
-/// Bytes of bodies that are under way, where messages are as large as those before them.
+/// The body bytes in flight, if messages are as large as the earlier ones.
 const MOST_BYTES: u64 = 32 << 20;
-/// Where nothing is known of a queue's messages.
+/// The initial window if the message size is unknown.
 const FIRST: u16 = 16;
-/// What it grows by at most: the next messages may be larger than the last ones.
+/// The maximum growth factor of the window, because the next messages may be larger than the last ones.
 const GROWTH: u16 = 4;
 
 /// The number of messages that are asked for at once.
@@ -16,7 +16,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// At most `most`, for messages of so many bytes in the mean; 0 where that is not known.
+    /// Creates a window of at most `most` messages. `mean_bytes` is their average size, or 0 if unknown.
     pub(super) fn new(most: u16, mean_bytes: u64) -> Self {
         let size = if mean_bytes == 0 { FIRST } else { fitting(mean_bytes) };
         Self { most, size: size.clamp(1, most) }
@@ -26,7 +26,7 @@ impl Window {
         self.size
     }
 
-    /// Learns from what came.
+    /// Adjusts the window to the size of the messages just received.
     pub(super) fn learn(&mut self, messages: usize, bytes: u64) {
         let Some(mean) = bytes.checked_div(u64::try_from(messages).unwrap_or(u64::MAX)) else { return };
         self.size = fitting(mean.max(1)).min(self.size.saturating_mul(GROWTH)).clamp(1, self.most);

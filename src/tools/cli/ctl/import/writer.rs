@@ -13,7 +13,7 @@ use super::{
     message::Message,
 };
 
-/// A queue that is written.
+/// Publishes to one queue.
 pub(super) struct Writer<'a> {
     link: &'a Link,
     channel: Channel,
@@ -24,7 +24,7 @@ pub(super) struct Writer<'a> {
 impl<'a> Writer<'a> {
     /// # Errors
     ///
-    /// Where the connection is lost.
+    /// Fails if the connection is lost.
     pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
         let channel = link.channel().await?;
         let selected = channel.confirm_select(ConfirmSelectOptions::default()).await;
@@ -42,7 +42,8 @@ impl<'a> Writer<'a> {
     ///
     /// # Errors
     ///
-    /// Where one is refused, or not confirmed in time, or the connection is lost: any first part of them may be there then.
+    /// Fails if a message is refused or not confirmed in time, or the connection is lost. Any prefix of `messages` may
+    /// then be stored.
     pub(super) async fn publish(&mut self, messages: &[&Message]) -> Result<(), ImportError> {
         let patience = self.link.patience;
         let all = async {
@@ -62,7 +63,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn publish_one(&mut self, message: &Message) -> Result<PublisherConfirm, ImportError> {
-        // As it was published there: to the queue by its name. All others keep their routing key.
+        // A message that was published to the queue by name is published the same way. All others keep their routing
+        // key.
         let by_name = message.exchange.as_str().is_empty() && message.routing_key.as_str() == self.queue;
         let exchange = if by_name { "".into() } else { self.carrier().await? };
         // Nothing may get lost on the way to the queue.
@@ -72,8 +74,8 @@ impl<'a> Writer<'a> {
         published.map_err(|error| self.fault(&error))
     }
 
-    /// The exchange that leads to this queue alone, whatever the routing key. It stays: deliveries name it, and a program may
-    /// publish a message again by the way that it came, as Celery does to retry a task.
+    /// Returns an exchange that routes only to this queue, whatever the routing key. It is not deleted: deliveries name
+    /// it, and a client may republish a message to the exchange that it came from, as Celery does to retry a task.
     async fn carrier(&mut self) -> Result<ShortString, ImportError> {
         let name = carrier_of(self.queue);
         if !self.has_carrier {
@@ -134,7 +136,7 @@ pub(super) fn may_be_imported(message: &Message, queue: &str) -> bool {
     exchange.is_empty() || exchange == carrier_of(queue)
 }
 
-/// A queue's name may be as long as an exchange's, so that only its digest has room.
+/// A queue's name may be as long as an exchange's, so only its digest fits.
 fn carrier_of(queue: &str) -> String {
     format!("ferrymq-import-{}", Digest::of(&[queue.as_bytes()]).short())
 }

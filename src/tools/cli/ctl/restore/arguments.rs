@@ -1,4 +1,4 @@
-//! What is typed.
+//! The command-line arguments.
 
 use std::path::PathBuf;
 

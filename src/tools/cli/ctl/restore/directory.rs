@@ -1,4 +1,4 @@
-//! The directory that is restored to: what was made in it goes again, unless all went well.
+//! The target directory of a restore. What the restore created is removed unless it succeeds.
 
 use std::{
     fs, io,
@@ -7,17 +7,17 @@ use std::{
 
 use super::RestoreError;
 
-/// The directory of a cluster, in one that was not there, or empty. It goes when this is dropped, unless it was kept.
+/// A cluster's directory inside a new or empty directory. It is removed on drop, unless `keep` was called.
 #[derive(Debug)]
 pub(super) struct NewDirectory {
     path: PathBuf,
-    /// It and these above it were not there: the highest one.
+    /// The topmost directory that had to be created: `path` or one of its ancestors.
     made: PathBuf,
     kept: bool,
 }
 
 impl NewDirectory {
-    /// Makes the directory of a cluster in `path`, and that too where it is not there.
+    /// Creates the directory for `cluster` in `path`, and `path` itself if needed.
     pub(super) fn take(path: &Path, cluster: &str) -> Result<Self, RestoreError> {
         let failed = |reason| RestoreError::Directory { path: path.to_owned(), reason };
         match fs::read_dir(path).map(|mut entries| entries.next()) {
@@ -30,12 +30,12 @@ impl NewDirectory {
         let own = path.join(cluster);
         let made = path.ancestors().take_while(absent).last().unwrap_or(own.as_path()).to_owned();
         fs::create_dir_all(path).map_err(failed)?;
-        // Fails where it is there by now: that one is somebody else's.
+        // Fails if the directory exists by now, because then it is somebody else's.
         fs::create_dir(&own).map_err(failed)?;
         Ok(Self { path: own, made, kept: false })
     }
 
-    /// It stays as it is.
+    /// Keeps the directory from being removed.
     pub(super) fn keep(mut self) {
         self.kept = true;
     }
@@ -45,7 +45,7 @@ impl NewDirectory {
             fs::remove_dir_all(&self.path)?;
         }
         for above in self.path.ancestors().skip(1).take_while(|above| above.starts_with(&self.made)) {
-            // Fails where others have put something there since, which stays.
+            // Fails if others have put something there since, which then stays.
             let _ = fs::remove_dir(above);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! A backup, restored to see whether it can be: what is made is compared with what was backed up, and goes again.
+//! A trial restore of a backup. The result is compared with the backup and then removed.
 
 use std::{path::Path, time::Instant};
 
@@ -13,12 +13,12 @@ use crate::{
     dev::DataDirectory,
 };
 
-/// Restores a backup in a directory, and gives what is to be printed. The broker that restores compares the digest of each
+/// Restores `backup` in `directory` and returns the output to print. The restoring broker compares the digest of each
 /// shard's state with the backup's.
 ///
 /// # Errors
 ///
-/// [`RestoreError`]; what was made is removed then, as it is in the end.
+/// [`RestoreError`]. The created files are removed, as they are on success.
 pub(in crate::ctl) async fn run(
     arguments: &ArchiveArguments,
     backup: &str,
@@ -30,7 +30,7 @@ pub(in crate::ctl) async fn run(
     let (cluster, _) = backup::one(&archive).await?;
     backup::has_backup(&archive, backup).await?;
     let name = last_of(cluster.name()).to_owned();
-    // What was made goes when this is dropped.
+    // Dropping this removes the created files.
     let _directory = NewDirectory::take(directory, &name)?;
     let place = DataDirectory::take(directory, &name)?;
     let order = RestoreOrder { backup: Some(backup.to_owned()), ..RestoreOrder::default() };

@@ -1,24 +1,24 @@
-//! Why nothing is restored.
+//! Errors of a restore.
 
 use std::{io, path::PathBuf};
 
 use crate::{ctl::backup::BackupError, dev::PlaceError};
 
-/// Why nothing is restored. What was made in the directory until then is removed.
+/// Why a restore failed. The files that it created in the directory are removed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The archive cannot be looked at.
+    /// The archive cannot be inspected.
     #[error(transparent)]
     Archive(#[from] BackupError),
-    /// A namespace was typed where a cluster is to be named.
+    /// `--cluster` names a namespace instead of a cluster.
     #[error("--cluster {given} is only a namespace; give the cluster's name too: --cluster {there}")]
     Namespace {
-        /// What was typed.
+        /// The given value.
         given: String,
-        /// The cluster that the archive has in it.
+        /// The archived cluster in that namespace.
         there: String,
     },
-    /// There is something in the directory.
+    /// The directory is not empty.
     #[error("{path} is not empty; give a directory that is not there, or empty one by --to-dir: nothing was changed")]
     NotEmpty {
         /// The directory.
@@ -29,33 +29,33 @@ pub enum RestoreError {
     Directory {
         /// The directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         reason: io::Error,
     },
     /// A file cannot be written there.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// The broker that restores did not start, or did not go on.
+    /// The restoring broker did not start, or could not continue.
     #[error("the broker that restores {what}")]
     Broker {
-        /// What is the matter with it.
+        /// What went wrong.
         what: String,
     },
-    /// What is in the archive makes no cluster.
+    /// No cluster can be restored from the archive's content.
     #[error("nothing is restored: {why}{advice}")]
     Refused {
-        /// Why not.
+        /// The cause.
         why: String,
         /// What to do.
         advice: &'static str,
     },
-    /// Somebody has stopped it.
+    /// The restore was interrupted.
     #[error("nothing is restored: it was stopped")]
     Stopped,
 }
 
 impl RestoreError {
-    /// What is in the archive is why: trying again does not help.
+    /// Returns whether the archive's content caused the error, so that retrying does not help.
     pub(in crate::ctl) fn is_of_the_archive(&self) -> bool {
         match self {
             Self::Refused { .. } => true,

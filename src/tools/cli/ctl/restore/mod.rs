@@ -1,4 +1,4 @@
-//! `ferrymq ctl restore`: the data of a cluster of one broker, made of an archive on this machine.
+//! `ferrymq ctl restore`: restores an archive on this machine, as the data of a single-broker cluster.
 //!
 //! ```text
 //!   archive --> a broker in this process --> DIR/<name>/<name>-0
@@ -13,9 +13,9 @@
 //! | `directory.rs` | the directory: what was made in it goes again, unless all went well |
 //! | `watcher.rs` | how far the broker is, and when it is to be given up |
 //!
-//! What is made is what `ferrymq dev --data-dir DIR` makes: it goes on with it, and so does a broker by itself. Invariants:
-//! the record that the cluster is formed comes last, so that half a cluster is never taken for one; nothing listens but on
-//! the loopback, and no client is served.
+//! The result has the layout of `ferrymq dev --data-dir DIR`, so `dev` or a standalone broker can run on it.
+//! Invariants: the formation record is written last, so that a partial cluster is never mistaken for a complete one;
+//! the broker listens only on the loopback and serves no clients.
 
 mod arguments;
 mod directory;
@@ -47,11 +47,11 @@ use crate::{
 /// Any port of the loopback.
 const ANYWHERE: &str = "127.0.0.1:0";
 
-/// Does what was typed, and gives what is to be printed.
+/// Runs the command and returns its output.
 ///
 /// # Errors
 ///
-/// [`RestoreError`]; what was made is removed then.
+/// [`RestoreError`]. The created files are then removed.
 pub(super) async fn run(arguments: &RestoreArguments) -> Result<Answer, RestoreError> {
     let source = backup::configuration(&arguments.archive)?;
     let archive = ferrymq_server::open_archive(&source).map_err(backup::BackupError::from)?;
@@ -76,7 +76,7 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Result<Answer, RestoreE
     Ok(text.into())
 }
 
-/// Makes a cluster in a directory; gives what of it was restored. The broker is stopped when this returns.
+/// Restores a cluster in `place` and returns what was restored. The broker is stopped when this returns.
 async fn make(
     order: RestoreOrder,
     source: ArchiveConfiguration,
@@ -85,7 +85,7 @@ async fn make(
     name: &str,
 ) -> Result<RestorationView, RestoreError> {
     let (token_file, token) = place.token()?;
-    // Where the uid was not typed, the broker looks into the newest that has what is wanted.
+    // If no uid was given, the broker uses the newest cluster that has the requested data.
     let source = ArchiveConfiguration { folder: folder(&source, cluster)?, ..source };
     let is_directory = matches!(source.destination, ferrymq_admin_api::ArchiveDestination::Directory { .. });
     let broker = format!("{name}-0");
@@ -109,7 +109,7 @@ async fn make(
         restore_from: None,
     };
     let now = Configuration {
-        // There are no others, and nobody is asked.
+        // There are no peers to contact.
         peer_address: ANYWHERE.to_owned(),
         link_listen: ANYWHERE.to_owned(),
         admin_listen: ANYWHERE.to_owned(),
@@ -131,7 +131,7 @@ async fn make(
     Ok(view)
 }
 
-/// Forms the cluster, and waits until all of it is there.
+/// Forms the cluster and waits until it is fully restored.
 async fn restore(
     running: &Running,
     token: &str,
@@ -150,7 +150,7 @@ async fn restore(
     Ok((formation, view))
 }
 
-/// The folder that the broker is to look into: it finds a cluster there, or in a folder of that one, and no deeper.
+/// Returns the folder for the broker to search. It only finds a cluster in that folder or in a direct subfolder.
 fn folder(source: &ArchiveConfiguration, cluster: &ArchivedCluster) -> Result<String, RestoreError> {
     if source.folder.is_empty() {
         return Ok(cluster.name().to_owned());

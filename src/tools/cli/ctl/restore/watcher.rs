@@ -1,4 +1,4 @@
-//! How far the broker is that restores, and when it is to be given up.
+//! Follows the progress of the restoring broker, and decides when to give up.
 
 use std::time::{Duration, Instant};
 
@@ -8,25 +8,25 @@ use tokio::time::sleep;
 use super::RestoreError;
 use crate::told::told;
 
-/// How often the broker is asked.
+/// The interval for polling the broker.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// Forming writes to the disk.
 const FORM_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a problem may stay that may go by itself: the broker tries again every five seconds.
+/// How long a possibly transient problem may last. The broker retries every five seconds.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// What a broker may not say for, before it is taken for gone.
+/// How long the broker may fail to answer before it counts as lost.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// Watches a broker that restores, and tells how far it is on the standard error.
+/// Watches the restoring broker and prints its progress to standard error.
 pub(super) struct Watcher {
     client: Client,
-    /// How long a problem may stay.
+    /// How long a problem may last.
     patience: Duration,
 }
 
 impl Watcher {
-    /// What is wrong with a directory stays wrong; a store may be away for a moment. What is left out is a problem as well,
-    /// until the shard is there without it.
+    /// A problem with a directory is permanent, but an object store may be briefly unavailable. Skipped data is also
+    /// reported as a problem, until the shard is restored without it.
     pub(super) fn new(client: Client, is_directory: bool, allow_partial: bool) -> Self {
         let patience = if is_directory && !allow_partial { Duration::ZERO } else { PATIENCE };
         Self { client, patience }
@@ -52,7 +52,7 @@ impl Watcher {
         }
     }
 
-    /// Waits until all is there, or something is wrong that will not go by itself.
+    /// Waits until everything is restored or a problem persists.
     pub(super) async fn all_there(&self) -> Result<RestorationView, RestoreError> {
         let mut told_of = None;
         let mut heard = Instant::now();

@@ -1,4 +1,5 @@
-//! What goes into the bundle. What cannot be had is named in it, with the reason: a bundle with a gap is worth more than none.
+//! Collects the bundle's content. Anything unavailable is listed with the reason: an incomplete bundle is better than
+//! none.
 
 use std::{io, time::Duration};
 
@@ -31,10 +32,10 @@ use crate::mq::{
 };
 use crate::told::told;
 
-/// The most bytes of one log.
+/// The maximum bytes kept of one log.
 const LOG_BYTES: usize = 4 << 20;
 
-/// The most events.
+/// The maximum number of events kept.
 const EVENTS: usize = 2_000;
 
 /// How many events are asked for at a time.
@@ -48,7 +49,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Bundle {
     entries: Vec<Entry>,
     missing: Vec<String>,
-    /// Files that have only the latest of what there is.
+    /// Files that were cut down to their latest content.
     shortened: Vec<String>,
 }
 
@@ -105,7 +106,7 @@ async fn events(access: &Access) -> io::Result<(Vec<Event>, usize)> {
     }
 }
 
-/// The end of a pod's log, or of that of its container before, and how many bytes came before it.
+/// Returns the tail of a pod's log, or of its previous container's log, and the number of bytes omitted.
 async fn log(access: &Access, pod: &str, previous: bool) -> io::Result<(String, usize)> {
     let (api, wanted) = (access.api::<Pod>(), LogParams { previous, ..LogParams::default() });
     let text = api.log_stream(pod, &wanted).await.map_err(io::Error::other)?;
@@ -149,7 +150,7 @@ impl Bundle {
         }
     }
 
-    /// A pod's log, that of its container before, and what its broker says.
+    /// Adds a pod's log, its previous container's log, and its broker's status.
     async fn pod(&mut self, access: &Access, cluster: &str, pod: &str) {
         for (previous, path) in [(false, format!("logs/{pod}.log")), (true, format!("logs/{pod}.previous.log"))] {
             match in_time(log(access, pod, previous)).await {
@@ -197,7 +198,7 @@ impl Bundle {
     }
 }
 
-/// An object without what only machines read: who wrote which field, and what was applied last.
+/// Strips the metadata that only machines read: managed fields and the last applied configuration.
 fn bare<K: Resource>(mut object: K) -> K {
     let metadata = object.meta_mut();
     metadata.managed_fields = None;

@@ -1,11 +1,11 @@
-//! The latest of a log, and of events. Kubernetes gives the first of both where it is asked for less than all.
+//! Keeps the tail of a log and the latest events. With a limit, Kubernetes returns the beginning of both.
 
 use std::{cmp::Reverse, collections::VecDeque, io, pin::pin};
 
 use futures::{AsyncRead, AsyncReadExt};
 use k8s_openapi::{api::core::v1::Event, jiff::Timestamp};
 
-/// The end of a text, in so many bytes at most, and how many came before it.
+/// Returns at most the last `most` bytes of `text`, and the number of bytes omitted.
 pub(super) async fn end_of(text: impl AsyncRead, most: usize) -> io::Result<(String, usize)> {
     let mut text = pin!(text);
     let mut end = VecDeque::<u8>::new();
@@ -21,7 +21,7 @@ pub(super) async fn end_of(text: impl AsyncRead, most: usize) -> io::Result<(Str
         let surplus = end.len().saturating_sub(most);
         end.drain(..surplus);
     }
-    // A line that is cut goes: a part of a secret would not be struck out.
+    // Drop a partial first line, because a fragment of a secret would not be redacted.
     if all > most {
         while end.pop_front().is_some_and(|byte| byte != b'\n') {}
     }
@@ -29,7 +29,7 @@ pub(super) async fn end_of(text: impl AsyncRead, most: usize) -> io::Result<(Str
     Ok((String::from_utf8_lossy(end.make_contiguous()).into_owned(), left_out))
 }
 
-/// Keeps so many events, the latest first, and gives how many went.
+/// Keeps the latest `most` events, newest first. Returns how many were dropped.
 pub(super) fn keep_latest(events: &mut Vec<Event>, most: usize) -> usize {
     let surplus = events.len().saturating_sub(most);
     events.sort_by_key(|event| Reverse(last_seen(event)));
@@ -37,7 +37,7 @@ pub(super) fn keep_latest(events: &mut Vec<Event>, most: usize) -> usize {
     surplus
 }
 
-/// Where an event has its time differs by who wrote it.
+/// Which field holds an event's time depends on who wrote the event.
 fn last_seen(event: &Event) -> Option<Timestamp> {
     let series = event.series.as_ref().and_then(|series| series.last_observed_time.as_ref()).map(|time| time.0);
     let last = event.last_timestamp.as_ref().map(|time| time.0);

@@ -1,6 +1,7 @@
-//! Everything that helps somebody who cannot look: resources, events, logs, what the brokers say; one file.
+//! The support bundle: one file with resources, events, logs and broker status, for a helper without access to the
+//! cluster.
 //!
-//! No Secret is in it. What the cluster's Secrets hold is read only to strike it out of all else.
+//! It contains no Secrets. The cluster's Secrets are read only to redact their values from everything else.
 
 mod archive;
 mod gather;
@@ -13,7 +14,7 @@ use crate::mq::{PluginError, access::Access};
 
 use self::{archive::archive, gather::gather, strike::Strike};
 
-/// Writes the bundle, and gives what is to be said of it.
+/// Writes the bundle and returns a summary to print.
 pub(crate) async fn run(access: &Access, name: &str, file: Option<&Path>) -> Result<String, PluginError> {
     let cluster = access.cluster(name).await?;
     let strike = Strike::of_cluster(access, name).await;

@@ -1,11 +1,11 @@
-//! What must not be seen is struck out.
+//! Redacts secret values.
 
 use k8s_openapi::api::core::v1::Secret;
 
 use super::Entry;
 use crate::mq::access::Access;
 
-/// What stands where something was struck out.
+/// The replacement for a redacted value.
 const STRUCK: &str = "[struck out]";
 
 /// Entries of the clients' Secret that are no secrets: they say where to connect.
@@ -14,12 +14,12 @@ const OPEN: [&str; 6] = ["type", "provider", "host", "port", "virtual-host", "ca
 /// What is shorter is no secret that anybody guesses from it, and would be struck out of words.
 const LEAST: usize = 8;
 
-/// What must not be seen.
+/// The values to redact.
 #[derive(Debug, Default)]
 pub(super) struct Strike(Vec<String>);
 
 impl Strike {
-    /// What the Secrets of a cluster hold. Where they cannot be read, nothing of them can have come from here.
+    /// Collects the values of a cluster's Secrets. If they cannot be read, this command cannot have leaked them either.
     pub(super) async fn of_cluster(access: &Access, cluster: &str) -> Self {
         Self::of(access.of_cluster::<Secret>("Secrets", cluster).await.unwrap_or_default())
     }
