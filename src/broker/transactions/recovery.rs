@@ -39,6 +39,7 @@ impl Transactions {
         let mut known: BTreeMap<(u32, TransactionId), Found> = BTreeMap::new();
         while !self.local.is_stopping() && !self.catalogue.is_outgrown() {
             self.forget_finished();
+            self.keep_queues(&known);
             let mut before = mem::take(&mut known);
             for ((shard, id), unresolved) in self.unresolved() {
                 let found = match before.remove(&(shard, id)) {
@@ -54,6 +55,16 @@ impl Transactions {
             }
             before.into_values().filter_map(|found| found.resolving).for_each(|task| task.abort());
             sleep(INTERVAL).await;
+        }
+    }
+
+    /// Keeps the queues of the parts that are still prepared since the previous pass from expiring.
+    fn keep_queues(&self, known: &BTreeMap<(u32, TransactionId), Found>) {
+        if known.is_empty() {
+            return;
+        }
+        for (shard, replica) in self.replicas.all().into_iter().filter(|(_, replica)| replica.takes_upkeep()) {
+            replica.group.machine().keep_queues_of(|id| known.contains_key(&(shard, id)));
         }
     }
 

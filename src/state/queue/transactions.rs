@@ -137,6 +137,13 @@ pub struct Prepared {
     pub(crate) messages: BTreeMap<QueueId, u32>,
 }
 
+impl Prepared {
+    /// Returns the queues that it publishes to or settles in. A queue can occur more than once.
+    pub fn queues(&self) -> impl Iterator<Item = QueueId> {
+        self.messages.keys().copied().chain(self.settlements.iter().map(|settle| settle.queue))
+    }
+}
+
 /// The transactions of one run that were aborted before this shard had prepared them.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Aborts {

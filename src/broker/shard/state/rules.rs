@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use ferrymq_queue::{ConsumerKey, Queue, QueueId};
+use ferrymq_queue::{ConsumerKey, Queue, QueueId, TransactionId};
 use ferrymq_replication::NodeId;
 use tokio::time::Instant;
 
@@ -71,6 +71,15 @@ impl ShardState {
         {
             lead.rules.used(id);
             self.dispatch(id);
+        }
+    }
+
+    /// Restarts the expiry time of the queues of stalled transactions. Other transactions do not count as use, or
+    /// publishers would keep an abandoned queue forever.
+    pub(crate) fn keep_queues_of(&mut self, is_stalled: impl Fn(TransactionId) -> bool) {
+        let Some(lead) = &mut self.lead else { return };
+        for (_, prepared) in self.machine.prepared().filter(|(id, _)| is_stalled(*id)) {
+            prepared.queues().for_each(|queue| lead.rules.used(queue));
         }
     }
 

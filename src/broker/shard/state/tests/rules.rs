@@ -6,7 +6,7 @@ use std::{
 };
 
 use ferrymq_core::{QueueAttributes, QueueName, VirtualHostName};
-use ferrymq_queue::QueueConfig;
+use ferrymq_queue::{ClusterTag, Part, Publish, QueueConfig, ShardAddress, TransactionId};
 
 use super::*;
 use crate::link::{Activation, ActiveConsumer};
@@ -62,6 +62,22 @@ async fn a_queue_does_not_expire_while_a_node_runs_that_has_not_told_of_its_cons
     assert!(told.deserted.lock().unwrap().is_empty());
     pass(&mut state, 10).await;
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prepared_transaction_keeps_its_queue_from_expiring_only_if_it_is_stalled() {
+    let (mut state, told, _) = shard_with(QueueAttributes { expires: Some(3000), ..<_>::default() });
+    state.claim(1, 2, Claims::default());
+    let id = TransactionId { cluster: ClusterTag::of("c"), node: 1, run: 1, number: 1 };
+    let part = Part { publishes: vec![Publish::new(vec![QUEUE.into()], &message(1))], settlements: Vec::new() };
+    apply(&mut state, 2, |commands| commands.prepare(id, ShardAddress { shard: 1, queue: QUEUE }, &part));
+    for is_stalled in [true, false] {
+        for _ in 0..10 {
+            state.keep_queues_of(|_| is_stalled);
+            pass(&mut state, 1).await;
+        }
+        assert_eq!(told.deserted.lock().unwrap().is_empty(), is_stalled);
+    }
 }
 
 #[tokio::test(start_paused = true)]
