@@ -335,6 +335,43 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_queue_that_has_expired_in_its_shard_can_be_declared_with_other_arguments() {
+        let (node, queue, _) = leader().await;
+        let group = lead_catalogue(&node).await;
+        let plain = QueueDeclaration {
+            name: QueueName::new("e").unwrap(),
+            durable: true,
+            exclusive: false,
+            auto_delete: false,
+            mirrors: None,
+            log: None,
+            attributes: <_>::default(),
+        };
+        let mut expiring = plain.clone();
+        expiring.attributes.expires = Some(60_000);
+        let command = group.machine().catalogue.queue_command("/", &expiring, Owner { node: 1, run: 1, session: 1 });
+        group.machine().catalogue.apply(command);
+        {
+            // Only this shard has a leader.
+            let mut machine = group.machine();
+            let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
+            host.queues.get_mut("e").unwrap().shard = queue.shard;
+        }
+        let current = || node.catalogue.read(|it| QueueLocation::of("/", "e", it.queue("/", "e")?)).unwrap();
+        let (session, old) = (session_at(&node), current().unwrap().id);
+        apply(&node, queue.shard, 1, |commands| commands.create(old)).await;
+        let refused = session.declare_queue(plain.clone()).await;
+        assert!(matches!(refused, Err(Refusal::Inequivalent { .. })), "{refused:?}");
+
+        apply(&node, queue.shard, 2, |commands| commands.delete(old)).await;
+        // The answer waits for the shard, to which nothing is sent here.
+        tokio::select! {
+            () = until(|| current().is_some_and(|new| new.id != old)) => {}
+            declared = session.declare_queue(plain) => assert!(declared.is_ok(), "{declared:?}"),
+        }
+    }
+
     /// Many more queues than are deleted at a time, in a shard that nobody leads.
     fn without_leader(beside: &QueueLocation) -> Vec<QueueLocation> {
         vec![QueueLocation { shard: beside.shard + 1, ..beside.clone() }; 10 * AT_A_TIME]

@@ -6,13 +6,15 @@ use ferrymq_catalogue::{Answer, Command, rights::Permission};
 use ferrymq_core::{ExchangeName, Kind, QueueDeclaration, QueueName, QueueState, QueueType, Refusal};
 use ferrymq_queue::QueueId;
 use futures::FutureExt as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Session;
-use crate::{clients::Way, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE};
+use crate::{clients::Way, link::Call, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE};
 
 /// The retry interval while it is unknown whether the owner of an exclusive queue has left.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// How long a conflicting declaration waits to learn whether the queue has expired.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Session {
     /// Declares a queue, and generates a name if it has none.
@@ -49,9 +51,12 @@ impl Session {
                 }
                 // This node did not know the partition at the first check, but does now.
                 Err(Refusal::Inequivalent { .. }) if Instant::now() < until && self.is_partition(&queue)? => {}
-                // An auto-deleted queue stays in the catalogue a little longer. Its shard knows that it is gone.
+                // An auto-deleted or expired queue stays in the catalogue a little longer than in its shard.
                 Err(refusal @ Refusal::Inequivalent { .. }) => {
-                    let stays = self.known_queue(&name).is_ok_and(|(record, _)| !record.auto_delete);
+                    let stays = match self.known_queue(&name) {
+                        Ok((record, place)) => !record.auto_delete && !self.has_expired(&place).boxed().await,
+                        Err(_) => false,
+                    };
                     if stays
                         || Instant::now() >= until
                         || self.node.make_way(self.host.as_str(), name.as_str()).await? != Way::Free
@@ -62,6 +67,18 @@ impl Session {
                 declared => return declared,
             }
         }
+    }
+
+    /// Whether a queue has the attribute `expires`, and its leader says that it is gone.
+    async fn has_expired(&self, place: &QueueLocation) -> bool {
+        let expires = self.node.catalogue.read(|catalogue| catalogue.configuration(place.id)?.attributes.expires);
+        if !matches!(expires, Ok(Some(_))) {
+            return false;
+        }
+        // A count for a client is a use, so a client that retries its refused declaration would keep the queue forever.
+        let call = Call::Count { shard: place.shard, queues: vec![place.id.get()], for_client: false };
+        let answer = timeout(ANSWERS_WITHIN, self.node.shards.ask_about(place, &call)).await;
+        matches!(answer, Ok(Err(Refusal::NotFound { .. })))
     }
 
     async fn make_queue(&self, name: &QueueName, queue: &QueueDeclaration) -> Result<QueueState, Refusal> {
