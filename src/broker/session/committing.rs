@@ -1,10 +1,10 @@
 //! A session commits a transaction: it routes the messages, and repeats an attempt that was aborted through no fault of its client.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use ferrymq_core::{Committed, Message, Refusal, Settlement, Transaction};
 use ferrymq_queue::{Obstacle, QueueId, Target};
-use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
+use tokio::{sync::SemaphorePermit, task::coop::consume_budget, time::sleep};
 
 use super::{Session, capacity, replies::is_reply};
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
 
 /// Attempts after which a transaction is refused.
 const ATTEMPTS: usize = 16;
+/// How often a commit that waits for room checks that the shard has a leader.
+const CHECK_LEADER: Duration = Duration::from_secs(1);
 
 /// Messages, each with the partition that it names.
 type Publishes = [(Message, Option<u32>)];
@@ -66,7 +68,9 @@ impl Session {
                 deliveries.fail(self.node.local.id());
             }
             let (plan, committed, _place) = planned?;
-            self.node.shards.until_room(plan.published_to().into_iter()).await;
+            for shard in plan.published_to() {
+                self.until_room_in(shard).await?;
+            }
             deliveries = match self.node.transactions.attempt(plan, deliveries).await {
                 Ok(()) => return Ok(committed),
                 Err((Failure::Aborted, Some(deliveries))) => deliveries,
@@ -79,6 +83,24 @@ impl Session {
             self.node.catalogue.catch_up().await?;
         }
         Err(self.refusal_of_commit(Failure::Aborted))
+    }
+
+    /// Waits for room in a shard's outbox. Fails if the shard stays without a leader, but not if it is only busy.
+    async fn until_room_in(&self, shard: u32) -> Result<(), Refusal> {
+        let leaderless = async {
+            loop {
+                sleep(CHECK_LEADER).await;
+                // The call waits for a leader as long as any request does.
+                if Box::pin(self.node.shards.count(shard, Vec::new(), true)).await.is_err() {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.node.shards.until_room(std::iter::once(shard)) => Ok(()),
+            () = leaderless => Err(self.refusal_of_commit(Failure::TimedOut)),
+        }
     }
 
     /// Routes the messages. A plan with long lists of queues comes with a permit, which must be held as long as the
@@ -157,7 +179,22 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use super::*;
-    use crate::node::fixture::{catalogue_of, form_with_queue, message_with_alternate, node, session_at};
+    use crate::{
+        node::fixture::{catalogue_of, form_with_queue, message, message_with_alternate, node, session_at},
+        timeouts::PATIENCE,
+    };
+
+    #[tokio::test]
+    async fn a_commit_stops_waiting_for_room_in_a_shard_without_a_leader() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        let (queue, session) = (form_with_queue(&node, None), session_at(&node));
+        let large = Message { body: vec![0; 1 << 20].into(), ..message() };
+        node.shards.put(queue.shard, None, |commands| commands.enqueue(queue.id, &large));
+        tokio::time::pause();
+        let waited = tokio::time::timeout(2 * PATIENCE, session.until_room_in(queue.shard)).await;
+        assert_eq!(waited.unwrap(), Err(session.refusal_of_commit(Failure::TimedOut)));
+    }
 
     #[tokio::test]
     async fn a_transaction_whose_queue_is_gone_takes_the_alternate_exchange_before_the_catalogue_knows() {
