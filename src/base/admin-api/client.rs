@@ -21,7 +21,8 @@ use crate::{
     TopicRemoval, TopicView, UserDeclaration, UserRemoval, UserTaken, UserView, ZoneOfNode, limits, routes,
 };
 
-/// The timeout of a call other than [`Client::hand_over`]. A declaration takes two calls.
+/// The default timeout of a call other than [`Client::hand_over`] and [`Client::recover`]. A declaration takes two
+/// calls.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of [`Client::hand_over`]. The node itself gives up after 20 seconds.

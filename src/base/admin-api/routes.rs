@@ -62,8 +62,8 @@ pub const TOPICS_AFTER: &str = "/admin/v1/topics/after";
 /// [`UserRemoval`](crate::UserRemoval) as its body: 204.
 pub const USER: &str = "/admin/v1/user";
 
-/// `GET`: a list of [`UserView`](crate::UserView). `PUT` a [`NewUser`](crate::NewUser), the one that may do
-/// everything from now on: 204.
+/// `GET`: a list of [`UserView`](crate::UserView). `PUT` a [`NewUser`](crate::NewUser), which becomes the user with
+/// full permissions: a [`UserTaken`](crate::UserTaken), or 204 from an earlier build.
 pub const USERS: &str = "/admin/v1/users";
 
 /// `POST` a [`UsersAfter`](crate::UsersAfter): a [`UserList`](crate::UserList).

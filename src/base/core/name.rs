@@ -17,7 +17,7 @@ pub enum InvalidName {
         /// Its length in bytes.
         bytes: usize,
     },
-    /// It holds a control character.
+    /// It contains NUL, CR or LF.
     #[error("a name may not hold the control character {character:?}")]
     Control {
         /// The character.
@@ -40,7 +40,7 @@ macro_rules! name {
             ///
             /// # Errors
             ///
-            /// [`InvalidName`] if it is too long or contains a control character.
+            /// [`InvalidName`] if it is too long or contains NUL, CR or LF.
             pub fn new(text: impl Into<ByteString>) -> Result<Self, InvalidName> {
                 let text = text.into();
                 check(&text)?;

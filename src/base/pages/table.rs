@@ -160,7 +160,7 @@ impl<R: Row> Table<R> {
         of(&self.last).or_else(|| (0..self.pages.len()).rev().find_map(|page| self.rows(page, of)))
     }
 
-    /// Returns the last row for modification. Its key must not change.
+    /// Returns the last row for modification, or `None` if no row follows the pages. Its key must not change.
     pub fn last_mut(&mut self) -> Option<&mut R> {
         self.last.back_mut()
     }

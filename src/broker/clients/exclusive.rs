@@ -138,10 +138,10 @@ impl Sessions {
         });
     }
 
-    /// Returns the nodes whose sessions count as ended: those that are given up, and those that have been silent since
-    /// the previous call. Only the catalogue's leader decides this, and only while it has a quorum: an isolated node
-    /// would consider all others lost, and delete their queues on reconnecting. A node that another node has `reached`
-    /// is not silent, and deletes its sessions' queues itself.
+    /// Returns the nodes whose sessions count as ended: those that have been silent since the previous call. Only the
+    /// catalogue's leader decides this, and only while it has a quorum: an isolated node would consider all others
+    /// lost, and delete their queues on reconnecting. A node that another node has `reached` is not silent, and deletes
+    /// its sessions' queues itself.
     pub(crate) async fn lost_nodes(
         &self,
         away_before: &mut BTreeSet<NodeId>,

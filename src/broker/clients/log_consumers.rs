@@ -245,7 +245,8 @@ impl Task {
         (self.next, self.read) = (next, wanted.into());
     }
 
-    /// Whether the consumer wants a message. What cannot be read is told of where it would be sent.
+    /// Whether the consumer wants a message. With a filter, a message that cannot be decoded is skipped silently;
+    /// without one, the error is logged at delivery.
     fn wants(&self, number: u64, bytes: &Bytes, keys: &LogKeys) -> bool {
         let Some(filter) = &self.new.filter else { return true };
         let Ok(message) = decode_message(bytes.clone()) else { return false };

@@ -31,7 +31,7 @@ pub(crate) enum Call {
     /// Asks the shard's leader for the message and consumer counts of `queues`. With `for_client`, the leader returns
     /// no counts while no majority answers it. An earlier version omits `for_client`.
     Count { shard: u32, queues: Vec<u64>, for_client: bool },
-    /// Attach a consumer.
+    /// Attaches a consumer.
     Attach { shard: u32, attachment: Attachment },
     /// Takes one message for get `number`; a retry receives the same message. A message larger than `room` bytes is
     /// reserved for the get but not sent; 0 means no limit. Refused if the leader's term is later than `term`, because
@@ -43,7 +43,7 @@ pub(crate) enum Call {
     Purge { shard: u32, queue: u64, numbers: Option<(u64, u64)> },
     /// Asks for a report on the shards that the receiver leads.
     Report,
-    /// Up to where have you applied the catalogue's log?
+    /// Asks the catalogue's leader up to which index its log is committed.
     CatalogueIndex,
     /// Asks the shard's leader which message is at `position` in a log.
     FindInLog { shard: u32, queue: u64, position: LogPosition },
@@ -88,12 +88,14 @@ pub(crate) enum Call {
     HasReplyAddress { virtual_host: String, address: String },
     /// Asks how many connections and channels `accounts` have on the receiver. From level 9 on.
     Usage { accounts: Vec<Account> },
-    /// Answer when the present dead letters of this queue of a shard that you lead have arrived; after a short wait, as if you did
-    /// not lead. From level 9 on.
+    /// Asks the shard's leader to answer once the current dead letters of `queue` have arrived. After a short wait, it
+    /// answers as if it did not lead. From level 9 on.
     AwaitDeadLetters { shard: u32, queue: QueueId },
-    /// How many messages would be lost with a shard that you lead, by all that is committed now? From level 9 on.
+    /// Asks the shard's leader how many messages would be lost with the shard, counting all committed entries. From
+    /// level 9 on.
     Remaining { shard: u32 },
-    /// Answer when all that you have put into this shard has taken effect, or after a short wait. From level 9 on.
+    /// Asks the receiver to answer once all its commands for `shard` have taken effect, or after a short wait. From
+    /// level 9 on.
     Flush { shard: u32 },
 }
 

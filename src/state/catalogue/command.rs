@@ -415,7 +415,7 @@ pub enum Denied {
         /// The value that it has.
         current: String,
     },
-    /// The queue is exclusive to another session.
+    /// The queue is internal, or its exclusive owner, if any, is not the one in the declaration.
     Locked {
         /// Its name.
         name: String,
@@ -427,7 +427,7 @@ pub enum Denied {
         /// Its name.
         name: String,
     },
-    /// Another owner has the topic.
+    /// Another owner has the topic, one of its queues, or the user.
     Owned {
         /// The owner's name.
         owner: String,
@@ -439,7 +439,7 @@ pub enum Denied {
         /// Its name.
         name: String,
     },
-    /// The cluster is not formed, or the command is from a newer version.
+    /// Any other refusal, for example because the cluster is not formed or the command is from a newer version.
     Not {
         /// Why, as a sentence.
         reason: String,

@@ -14,7 +14,7 @@ const MOST_BACKTRACKING: usize = 50_000;
 const MOST_REPETITIONS: usize = 1024;
 const LOOK_AROUND: [&str; 4] = ["(?=", "(?!", "(?<=", "(?<!"];
 
-/// Why an expression is not valid in a permission.
+/// Why an expression is not valid in a permission or a policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPattern {
     /// It has too many characters.

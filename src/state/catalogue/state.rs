@@ -62,7 +62,7 @@ pub struct Catalogue {
     names: HashMap<QueueId, (String, String)>,
     /// The approximate memory used by all bindings.
     pub binding_bytes: u64,
-    /// The approximate memory used by all exchanges and queues.
+    /// The approximate memory used by all exchanges and queues, their rules, and the policies.
     pub(crate) named_bytes: u64,
     /// The exchanges that each queue is bound to.
     bound_to: BTreeSet<(QueueId, String)>,

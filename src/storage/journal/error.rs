@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-/// Why a journal could not be opened. Nothing was changed on disk by then.
+/// Why a journal could not be opened. A disk error can occur after recovery has begun to write.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process, or another journal in this process, has locked the directory.

@@ -79,7 +79,7 @@ pub fn is_journal(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
 }
 
 /// Reads the indexes of the sealed segments, scans the last segment and those without an index, and prepares the tail
-/// for appends. Changes nothing if it fails.
+/// for appends. Writes nothing until all segments have been visited.
 pub(crate) fn recover(disk: &dyn Disk, directory: &Path, visit: &mut Visit<'_>) -> Result<Recovered, OpenError> {
     let mut listing = Listing::read(disk, directory)?;
     if let Some(segment) = listing.gaps().next() {

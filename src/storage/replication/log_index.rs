@@ -109,7 +109,7 @@ pub(crate) struct LogIndex {
     /// The end of the log when it was forgotten.
     forgotten: Option<LogId>,
     forget_mark: Option<Position>,
-    /// Bytes of entries appended since the group was opened.
+    /// Bytes of the entries that were recovered when the log was opened, or appended since.
     appended_bytes: u64,
     on_disk: watch::Sender<OnDisk>,
     /// Whether the log is closed. An entry that is missing from this index may then still exist.
@@ -291,7 +291,7 @@ impl LogIndex {
         self.vote
     }
 
-    /// Bytes of entries appended since the log was opened.
+    /// Bytes of the entries that were recovered when the log was opened, or appended since.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended_bytes
     }

@@ -526,7 +526,8 @@ fn credentials(
     }
 }
 
-/// Letters and digits from the operating system's generator: 5.95 bits each.
+/// Returns random letters and digits, of 5.95 bits each, from a cryptographic generator that the operating system
+/// seeds.
 pub(crate) fn random(count: usize) -> String {
     use rand::RngExt;
     rand::rng().sample_iter(rand::distr::Alphanumeric).take(count).map(char::from).collect()

@@ -31,7 +31,7 @@ pub enum DecodeError {
         /// The method.
         method: u16,
     },
-    /// A method that is sent by brokers, or a class whose messages have no content.
+    /// A content header names a class other than `basic`.
     #[error("class {0} has no content")]
     NoContent(u16),
     /// Property flags that the class does not have.

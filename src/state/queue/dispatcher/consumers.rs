@@ -62,8 +62,6 @@ impl Attached {
 impl Dispatcher {
     /// Attaches a consumer, or updates an attached one. `under_way` holds the deliveries already in flight to it.
     ///
-    /// # Errors
-    ///
     /// Returns `false` if the consumer is exclusive and not alone, or if another consumer is exclusive.
     pub fn attach(&mut self, consumer: Consumer, under_way: InFlight) -> bool {
         let key = consumer.key;

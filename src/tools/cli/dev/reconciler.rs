@@ -103,7 +103,8 @@ impl Reconciler {
     ///
     /// # Errors
     ///
-    /// [`PlaceError`] where that cannot be recorded; then nothing has changed.
+    /// [`PlaceError`] if a record cannot be read or written. The virtual hosts and users may have been replaced by
+    /// then.
     pub(super) fn want(&mut self, desired: &Desired) -> Result<(), PlaceError> {
         // A file in which they are invalid is refused as it is read.
         if let Ok(set) = &desired.cluster.virtual_hosts {
@@ -242,7 +243,8 @@ impl Reconciler {
                 self.outcomes.insert(resource, attempt);
                 continue;
             }
-            // A queue keeps the type that it is created with.
+            // A queue keeps the type that it is created with. A changed topic has no view either, so an added queue
+            // waits too.
             if view.is_none() && self.hosts.awaits_queue_type(&topic.virtual_host) {
                 self.outcomes.remove(&resource);
                 continue;

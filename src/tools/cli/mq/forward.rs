@@ -17,7 +17,7 @@ pub(crate) const ADMIN_PORT: u16 = 7500;
 /// The maximum number of concurrent connections.
 const MOST: usize = 8;
 
-/// A pod's port, at an address of this machine that nobody else can reach. Closed when it is dropped.
+/// A pod's port, forwarded to a loopback address that every local process can reach. Closed when it is dropped.
 pub(crate) struct Forward {
     address: SocketAddr,
     task: JoinHandle<()>,
