@@ -242,6 +242,19 @@ async fn policies_are_listed_and_nothing_is_changed_by_half_a_command() {
     }
 }
 
+#[tokio::test]
+async fn a_policy_with_a_key_of_classic_queues_is_not_set_for_quorum_queues() {
+    let folder = tempfile::tempdir().unwrap();
+    let token = folder.path().join("token");
+    fs::write(&token, "secret").unwrap();
+    let set = r#"policy set cap ^q {"max-length":1,"queue-mode":"lazy"} --admin http://127.0.0.1:1"#;
+    for (kind, is_sent) in [("all", false), ("queues", false), ("quorum_queues", false), ("classic_queues", true)] {
+        let line = format!("{set} --apply-to {kind} --token-file {}", token.display());
+        let told = run(&typed(&line)).await.unwrap_err().to_string();
+        assert!(told.contains(if is_sent { "cannot be reached" } else { "--apply-to classic_queues" }), "{told}");
+    }
+}
+
 /// A journal of one small record, open.
 fn journal(directory: &Path) -> Written {
     let journal = Written::open(Arc::new(SystemDisk), directory, Options::default(), &mut |_| Ok(())).unwrap();
