@@ -7,6 +7,9 @@ use serde_json::{Map, Value, json};
 use super::{CtlError, print::yes_or_no};
 use crate::table::{Table, optional, pairs};
 
+/// In RabbitMQ, quorum queues ignore a whole policy that has one of these keys. FerryMQ does not store them.
+pub(super) const CLASSIC_KEYS: [&str; 3] = ["ha-mode", "queue-mode", "queue-master-locator"];
+
 /// What `ctl policy` can do. A policy that `spec.virtualHosts` names is changed only there.
 #[derive(Debug, Clone, Subcommand)]
 pub enum PolicyCommand {
@@ -78,13 +81,21 @@ pub(super) async fn run(client: &Client, command: PolicyCommand) -> Result<Strin
     match command {
         PolicyCommand::List => Ok(list(&client.virtual_hosts().await?)),
         PolicyCommand::Set { which: PolicyName { name, vhost, operator }, pattern, definition, apply_to, priority } => {
-            let definition = serde_json::from_str(&definition).map_err(|error| {
+            let definition: Map<String, Value> = serde_json::from_str(&definition).map_err(|error| {
                 CtlError::Usage(format!(
                     r#"the definition is no JSON object such as '{{"max-length": 1000}}': {error}"#
                 ))
             })?;
             let mut policy = Policy { name: name.clone(), operator, pattern, apply_to, priority, ..Policy::default() };
-            let refusals = define(&mut policy, &definition);
+            let mut refusals = define(&mut policy, &definition);
+            if !matches!(apply_to, ApplyTo::ClassicQueues | ApplyTo::Exchanges)
+                && let Some(key) = CLASSIC_KEYS.into_iter().find(|key| definition.contains_key(*key))
+            {
+                refusals.push(format!(
+                    "in RabbitMQ, '{key}' keeps the whole policy from quorum queues; give --apply-to classic_queues for that, \
+                     or leave the key out to include them"
+                ));
+            }
             if !refusals.is_empty() {
                 return Err(CtlError::Usage(refusals.join("; ")));
             }

@@ -42,9 +42,13 @@ impl AdminApi {
                 Some(there) => {
                     (*there != policy).then(|| "FerryMQ has another one of this name, which stays".to_owned())
                 }
-                None if !is_empty => Some(
-                    "it could remove messages that FerryMQ has already; set it by `ferrymq ctl policy set`".to_owned(),
-                ),
+                None if !is_empty => Some(format!(
+                    "it could remove messages that FerryMQ has already; set it by `ferrymq ctl policy set` with \
+                     --apply-to {} --priority {}{}",
+                    serde_json::json!(policy.apply_to).as_str().unwrap_or_default(),
+                    policy.priority,
+                    if policy.operator { " --operator" } else { "" }
+                )),
                 None => {
                     let declared = PolicyDeclaration { virtual_host: self.host.clone(), policy: policy.clone() };
                     match self.client.put_policy(&declared).await {

@@ -4,6 +4,8 @@ use ferrymq_server::Pattern;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use crate::ctl::policies::CLASSIC_KEYS;
+
 /// The delivery limit of a quorum queue that was given none, since RabbitMQ 4.
 pub(super) const USUAL_DELIVERY_LIMIT: u64 = 20;
 
@@ -177,7 +179,7 @@ pub(super) struct Policy {
 impl Policy {
     /// Returns whether it has a key that only classic queues have. The other keys for mirrors need `ha-mode`.
     pub(super) fn needs_classic(&self) -> bool {
-        self.has_any(&["ha-mode", "queue-mode", "queue-master-locator"])
+        self.has_any(&CLASSIC_KEYS)
     }
 
     /// Returns whether it has a key that only streams have.
