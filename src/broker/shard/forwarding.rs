@@ -188,3 +188,23 @@ impl Forwarder {
         self.node.catalogue.read(|catalogue| Some(catalogue.queue_by_id(queue)?.2.shard)).ok().flatten()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_replication::task::time_of_day;
+
+    use super::*;
+    use crate::node::fixture::leader;
+
+    #[tokio::test]
+    async fn delayed_messages_are_not_due_by_two_clocks_of_five() {
+        const HOUR: u64 = 3_600_000;
+        let (node, queue, _) = leader().await;
+        let forwarder = Forwarder::of(queue.shard, &Arc::downgrade(&node.replicas)).unwrap();
+        node.peers.link_to(BTreeMap::from([(2, 1), (3, 2), (4, 3), (5, 4)]));
+        for (other, is_majority) in [(2, false), (3, false), (4, true)] {
+            node.peers.clocks.learn(other, time_of_day() + 2 * HOUR);
+            assert_eq!(forwarder.time_of_day() > time_of_day() + HOUR, is_majority, "after node {other}");
+        }
+    }
+}

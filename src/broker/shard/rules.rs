@@ -206,3 +206,24 @@ impl LeaderState {
         Some(expires.saturating_sub(unused_for).max(least))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_replication::task::time_of_day;
+
+    use super::*;
+    use crate::node::fixture::leader;
+
+    #[tokio::test]
+    async fn messages_do_not_expire_by_two_clocks_of_five() {
+        const HOUR: u64 = 3_600_000;
+        let (node, queue, term) = leader().await;
+        let replica = node.replicas.get(queue.shard).unwrap();
+        let time = replica.group.machine().rules_in(term).unwrap().time.clone();
+        node.peers.link_to(BTreeMap::from([(2, 1), (3, 2), (4, 3), (5, 4)]));
+        for (other, is_majority) in [(2, false), (3, false), (4, true)] {
+            node.peers.clocks.learn(other, time_of_day() + 2 * HOUR);
+            assert_eq!(time().unwrap_or(0) > time_of_day() + HOUR, is_majority, "after node {other}");
+        }
+    }
+}
