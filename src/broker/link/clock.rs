@@ -139,7 +139,7 @@ impl Peers {
     }
 
     /// Like `time`, but assumes that the unknown clocks are behind. That is too conservative for ordering by time: a
-    /// single clock that is behind can decide the result.
+    /// single clock that is behind can decide the result. Retention, expiry and delays go by it, as they must never be early.
     pub(crate) fn time_to_trim_by(&self) -> Option<u64> {
         self.clocks.reached(&self.others(), task::time_of_day())
     }

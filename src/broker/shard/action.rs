@@ -60,7 +60,7 @@ impl Replicas {
             }
         };
         let peers = Arc::downgrade(&self.peers);
-        let time = move || peers.upgrade()?.time();
+        let time = move || peers.upgrade()?.time_to_trim_by();
         ShardState::new(shard, Box::new(act), Some(self.local.store.pages())).with_time(Arc::new(time))
     }
 

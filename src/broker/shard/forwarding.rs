@@ -181,7 +181,7 @@ impl Forwarder {
 
     /// Returns 0 while too few clocks are known, so that delayed messages wait.
     fn time_of_day(&self) -> u64 {
-        self.node.peers.time().unwrap_or(0)
+        self.node.peers.time_to_trim_by().unwrap_or(0)
     }
 
     fn shard_of(&self, queue: QueueId) -> Option<u32> {

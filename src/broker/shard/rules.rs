@@ -23,7 +23,7 @@ const BELIEVED_AHEAD: u64 = 10_000;
 /// How soon a leader checks again while it does not know the time or the consumers.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Returns the milliseconds since 1970 that most brokers agree on, or `None` while too few have reported their time.
+/// Returns the milliseconds since 1970 that most clocks have reached, or `None` while too few brokers have reported their time.
 pub(super) type AgreedTime = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// The leader's state for one queue with rules.
