@@ -208,6 +208,11 @@ impl FakeBroker {
         self.shared.state().commit_refusal = Some(refusal);
     }
 
+    /// Refuses every further declaration of a queue.
+    pub fn refuse_queues(&self, refusal: Refusal) {
+        self.shared.state().queue_refusal = Some(refusal);
+    }
+
     /// From now on a session may have so many channels.
     pub fn limit_channels(&self, limit: usize) {
         self.shared.state().channel_limit = limit;

@@ -66,6 +66,7 @@ pub(crate) struct State {
     /// The positions of the messages whose deliveries have failed.
     pub(crate) failures: Vec<u64>,
     pub(crate) commit_refusal: Option<Refusal>,
+    pub(crate) queue_refusal: Option<Refusal>,
     pub(crate) channel_limit: usize,
     consumers: BTreeMap<ConsumerId, Consumer>,
     /// Each window takes one byte of it.
@@ -122,6 +123,7 @@ impl State {
             replies: BTreeMap::new(),
             failures: Vec::new(),
             commit_refusal: None,
+            queue_refusal: None,
             channel_limit: usize::MAX,
             consumers: BTreeMap::new(),
             windows: Memory::default(),
@@ -187,6 +189,9 @@ impl State {
         session: SessionNumber,
         mut wanted: QueueDeclaration,
     ) -> Result<QueueName, Refusal> {
+        if let Some(refusal) = &self.queue_refusal {
+            return Err(refusal.clone());
+        }
         if wanted.name.is_empty() {
             wanted.name = QueueName::new(format!("amq.gen-{}", self.number()))?;
         } else if self.queues.contains_key(&wanted.name) {

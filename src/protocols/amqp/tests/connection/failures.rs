@@ -195,3 +195,19 @@ async fn nothing_fails_because_the_broker_has_no_memory_for_another_channel() {
     assert_eq!(client.connection_closed().await.0, 530);
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((1, 0))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_the_broker_has_no_room_for_another_queue() {
+    for (reason, failures) in [
+        ("no memory for more exchanges and queues; delete some, or give the brokers more memory", vec![]),
+        ("cannot declare queue 'retry': queue limit in vhost '/' (1) is reached", vec![]),
+        ("an argument is invalid", vec![0]),
+    ] {
+        let broker = FakeBroker::new();
+        let mut client = with_delivery(&broker).await;
+        broker.refuse_queues(Refusal::Precondition { reason: reason.into() });
+        client.send(1, QueueDeclare { queue: "retry".into(), ..Default::default() }).await;
+        assert_eq!(client.precondition_failed(1).await, reason);
+        assert_eq!((broker.failures(), broker.depth("q")), (failures, Some((2, 0))), "{reason}");
+    }
+}
