@@ -104,6 +104,14 @@ impl Exception {
         self
     }
 
+    /// Whether a declaration or binding was refused for lack of memory, or by the queue limit of its virtual host. These
+    /// share their code with mistakes of the client, so only the text distinguishes them.
+    pub(crate) fn is_lack_of_room(&self) -> bool {
+        let text = &self.sentence;
+        text.starts_with("no memory for more ")
+            || (text.starts_with("cannot declare queue '") && text.ends_with(") is reached"))
+    }
+
     pub(crate) fn ends_channel_only(&self) -> bool {
         self.code.ends_channel_only()
     }

@@ -89,7 +89,9 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let text = exception.text();
     tracing::info!(user = %connection.peer.user, channel = number, "closing a channel: {text}");
     connection.tell_confirms();
-    let Some(channel) = connection.channels.put(number, ChannelState::Closing) else { return Ok(()) };
+    let Some(mut channel) = connection.channels.put(number, ChannelState::Closing) else { return Ok(()) };
+    // A worker is refused again with every message, for as long as other clients use up the room.
+    channel.unsettled.is_excused |= exception.is_lack_of_room();
     let (class_id, method_id) = exception.method;
     let close = ChannelClose { reply_code: exception.code.number(), reply_text: text.into(), class_id, method_id };
     connection.send(number, close);
