@@ -18,6 +18,7 @@ spec:
     - name: small
       limits: {maxConnections: 1, maxQueues: 1}
       policies: [{name: short, pattern: '^(?!amq\.)', applyTo: queues, maxLength: 2}]
+      operatorPolicies: [{name: cap, pattern: '.*', maxLengthBytes: '4'}]
 ---
 apiVersion: ferrymq.io/v1alpha1
 kind: User

@@ -92,6 +92,18 @@ def a_queue_is_declared_again_only_with_equal_arguments(broker):
 
 
 @check
+def a_quorum_queue_is_durable_and_neither_exclusive_nor_auto_delete(broker):
+    for fault, flags in (
+        ("non-durable", {"durable": False}),
+        ("exclusive-owner", {"durable": True, "exclusive": True}),
+        ("auto-delete", {"durable": True, "auto_delete": True}),
+    ):
+        name = broker.name("queue")
+        with precondition_failed(f"invalid property '{fault}' for queue '{name}' in vhost '/'"):
+            broker.channel().queue_declare(name, arguments=QUORUM, **flags)
+
+
+@check
 def a_passive_declaration_compares_nothing(broker):
     channel = broker.channel()
     queue = broker.queue(channel, arguments={"x-max-length": 1})

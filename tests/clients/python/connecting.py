@@ -221,11 +221,11 @@ def a_method_that_there_is_not_closes_the_connection(broker):
     raw.send_method(20, 10, short(""), channel=1)
     expect(raw.method()[:2], (20, 11), "channel.open-ok")
     raw.send_method(60, 99, b"", channel=1)
-    # RabbitMQ closes without a word here; a broker that says why names a code of the specification.
+    # RabbitMQ closes without a word here.
     answer = raw.read_to_end()
-    if answer:
+    if answer or broker.is_ferrymq():
         kind, _, _, class_id, method_id, code = struct.unpack(">BHIHHH", answer[:13])
-        expect((kind, class_id, method_id, code in (501, 502, 503, 540)), (1, 10, 50, True), f"the answer {answer!r}")
+        expect((kind, class_id, method_id, code), (1, 10, 50, 540), f"the answer {answer!r}")
 
 
 @check

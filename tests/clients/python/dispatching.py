@@ -66,6 +66,16 @@ def a_lifo_queue_delivers_the_newest_of_the_highest_priority(broker):
 
 
 @check
+def a_consumer_with_a_higher_priority_is_served_while_it_has_room(broker):
+    channel = broker.confirming()
+    queue = broker.queue(channel)
+    channel.basic_qos(prefetch_count=2)
+    low, high = Inbox(channel, queue), Inbox(channel, queue, arguments={"x-priority": 5})
+    put(channel, queue, b"1", b"2", b"3")
+    expect((high.wait_for(2).bodies, low.wait_for(1).bodies), ([b"1", b"2"], [b"3"]), "deliveries")
+
+
+@check
 def only_the_oldest_consumer_is_active(broker):
     channel = broker.confirming()
     for arguments in (SINGLE, SINGLE | QUORUM):

@@ -1,4 +1,4 @@
-"""Topic permissions, rights for dead letters, a policy and limits, as the user `clerk` of `features.rs` meets them.
+"""Topic permissions, rights for dead letters, policies and limits, as the user `clerk` of `features.rs` meets them.
 
     limits.py amqp://clerk:password@127.0.0.1:5672/%2F
 """
@@ -42,6 +42,8 @@ for _ in range(2):
     channel.queue_declare("first", durable=True, arguments={"x-max-length": 5})
 put(channel, "first", b"1", b"2", b"3")
 expect(get_all(channel, "first"), [b"2", b"3"], "messages under the policy's lower length")
+put(channel, "first", b"111", b"222")
+expect(get_all(channel, "first"), [b"222"], "messages under the operator policy's limit of bytes")
 with precondition_failed("cannot declare queue 'second': queue limit in vhost 'small' (1) is reached"):
     channel.queue_declare("second", durable=True)
 

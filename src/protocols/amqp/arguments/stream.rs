@@ -156,6 +156,8 @@ mod tests {
         assert_eq!(of_queue(&arguments(5)), Ok(QueueArguments { mirrors: Some(5), ..Default::default() }));
         assert!(of_queue(&arguments(0)).is_err());
         assert!(of_queue(&arguments(-1)).is_err());
+        let stream = Table::default().with("x-queue-type", "stream").with("x-initial-cluster-size", Value::I32(2));
+        assert_eq!(of_queue(&stream).unwrap().mirrors, Some(2));
     }
 
     #[test]

@@ -86,9 +86,22 @@ async fn the_broker_says_what_it_can_do() {
     assert_eq!((start.version_major, start.version_minor), (0, 9));
     assert_eq!(start.mechanisms, "PLAIN AMQPLAIN");
     let Some(Value::Table(capabilities)) = start.server_properties.get("capabilities") else { panic!("none") };
-    assert_eq!(capabilities.get("publisher_confirms"), Some(&Value::Boolean(true)));
-    assert_eq!(capabilities.get("exchange_exchange_bindings"), Some(&Value::Boolean(true)));
-    assert_eq!(capabilities.get("direct_reply_to"), Some(&Value::Boolean(true)));
+    for capability in [
+        "publisher_confirms",
+        "exchange_exchange_bindings",
+        "basic.nack",
+        "consumer_cancel_notify",
+        "connection.blocked",
+        "consumer_priorities",
+        "authentication_failure_close",
+        "per_consumer_qos",
+        "direct_reply_to",
+    ] {
+        assert_eq!(capabilities.get(capability), Some(&Value::Boolean(true)), "{capability}");
+    }
+    for (key, text) in [("product", "RabbitMQ"), ("version", "3.13.7"), ("product_name", "FerryMQ")] {
+        assert_eq!(start.server_properties.get(key), Some(&Value::from(text)), "{key}");
+    }
 }
 
 /// Kombu, and so Celery, takes `global` of `basic.qos` for what it is in RabbitMQ only where the product is that, of version
