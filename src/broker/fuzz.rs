@@ -14,7 +14,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 
 use crate::{
-    link::{Accepting, Call, Hello, Listener, Notice, Receive, Reply, Stream, Tell, decode, encode, listen},
+    link::{Accepting, Call, Hello, Listener, Notice, Notification, Receive, Reply, Stream, decode, encode, listen},
     metadata::CatalogueMachine,
 };
 
@@ -27,7 +27,7 @@ const ROOM: usize = 1 << 20;
 enum Said {
     ToReplica(Bytes),
     Call(Bytes),
-    Tell(Bytes),
+    Notification(Bytes),
 }
 
 /// Records every message that it receives.
@@ -56,7 +56,7 @@ impl Receive for Ear {
     }
 
     fn tell(&self, _: &Hello, message: Bytes) {
-        self.hears(Said::Tell(message));
+        self.hears(Said::Notification(message));
     }
 
     fn reachable(&self, _: u64, _: bool) {}
@@ -114,10 +114,10 @@ pub async fn link(input: &[u8]) -> usize {
                 there_and_back::<Call>(request);
                 there_and_back::<Reply>(request);
             }
-            Said::Tell(message) => {
-                let Ok(tell) = Tell::decode(message.clone()) else { continue };
+            Said::Notification(message) => {
+                let Ok(tell) = Notification::decode(message.clone()) else { continue };
                 let written = tell.encode();
-                let again = Tell::decode(written.clone()).expect("what was written can be read");
+                let again = Notification::decode(written.clone()).expect("what was written can be read");
                 assert_eq!(again.encode(), written);
             }
         }
@@ -164,8 +164,12 @@ pub fn said_by_nodes() -> Vec<Vec<u8>> {
     let answered = Notice::Answered { shard: 3, run: 1, sequence: 8, missed: Vec::new(), results, time: 1 };
     let calls =
         [Call::Count { shard: 3, queues: vec![7], for_client: true }, Call::Report].map(|call| (1, encode(&call)));
-    let tells = [Tell::Submit { shard: 3, request, time: 1 }, Tell::Notice(notice), Tell::Notice(answered)]
-        .map(|tell| (2, tell.encode()));
+    let tells = [
+        Notification::Submit { shard: 3, request, time: 1 },
+        Notification::Notice(notice),
+        Notification::Notice(answered),
+    ]
+    .map(|tell| (2, tell.encode()));
     // The group and the request's kind precede the message.
     let to_replica = |message: Bytes| (0, [&[3, 0, 0, 0, 1][..], &message[..]].concat().into());
     let to_replicas = ferrymq_replication::fuzz::messages().into_iter().map(to_replica);

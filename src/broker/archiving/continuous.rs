@@ -12,7 +12,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::{Archiver, Backups, noted, retention::Held};
-use crate::link::{Notice, Tell};
+use crate::link::{Notice, Notification};
 
 /// How often busy groups are polled: often enough that their entries are still in memory.
 const AT_SPEED: Duration = Duration::from_millis(20);
@@ -174,7 +174,7 @@ impl Backups {
 
     fn tell_archived(&self, shards: Vec<(u32, u64)>) {
         if !shards.is_empty() {
-            let told = Tell::Notice(Notice::Archived { shards }).encode();
+            let told = Notification::Notice(Notice::Archived { shards }).encode();
             self.peers.links.peers().into_iter().for_each(|(_, peer)| peer.tell(told.clone()));
         }
     }

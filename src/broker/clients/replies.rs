@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::Sessions;
 use crate::{
-    link::{Call, Reply, Tell},
+    link::{Call, Notification, Reply},
     timeouts::ATTEMPT,
 };
 
@@ -111,7 +111,7 @@ impl Sessions {
         let reply = || {
             let mut encoded = BytesMut::new();
             encode_message(message, &mut encoded);
-            Tell::Reply { virtual_host: host.as_text().clone(), message: encoded.freeze() }
+            Notification::Reply { virtual_host: host.as_text().clone(), message: encoded.freeze() }
         };
         if node == self.local.id() {
             return self.peers.send(node, reply());

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     access::Access,
     gateway::{Left, SETTLED_TOGETHER, ShardClient},
-    link::{Notice, Peers, Shortage},
+    link::{BackpressureCause, Notice, Peers},
     local::LocalNode,
     metadata::{CatalogueClient, QueueLocation},
     shard::Replicas,
@@ -175,7 +175,7 @@ impl Sessions {
         let elsewhere = self
             .peers
             .leaders
-            .any_alarm(|node, shortage| shortage == Shortage::Memory && self.peers.is_within_reach(node));
+            .any_alarm(|node, shortage| shortage == BackpressureCause::Memory && self.peers.is_within_reach(node));
         self.local.memory().set_short_elsewhere(elsewhere.is_some());
         let own = self.peers.shortage().map(|shortage| format!("low on {}", shortage.name()));
         let reason = own.or_else(|| {

@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{
     counters::Counters,
-    link::{Activation, Attachment, CLAIMED_TOGETHER, Claims},
-    shard::Handed,
+    link::{Activation, Attachment, CLAIMED_TOGETHER, ResyncReport},
+    shard::UnsettledMessages,
 };
 
 /// The most that may be in flight to one consumer, unless its prefetch is lower.
@@ -64,7 +64,7 @@ struct State {
     holds: Holds,
     /// Messages that arrived behind a deferred one, by consumer. The task that delivers the deferred message takes
     /// them, even if the consumer is gone.
-    behind: HashMap<u64, Handed>,
+    behind: HashMap<u64, UnsettledMessages>,
     /// The shard of each get in flight, by the get's number.
     getting: BTreeMap<u64, u32>,
     /// For each shard, the term and epoch of the leader that the consumers were last reported to.
@@ -316,7 +316,7 @@ impl Consumers {
         term: u64,
         consumer: u64,
         queue: QueueId,
-        mut messages: Handed,
+        mut messages: UnsettledMessages,
     ) -> (Vec<Unsettled>, Option<Late>) {
         apart(&mut messages);
         let mut state = self.state();
@@ -457,7 +457,7 @@ impl Consumers {
 
     /// Builds the resync report for the leader of `term` in `epoch`. Returns `None` if that leader has had the report
     /// or has a successor. Epochs increase within a term.
-    pub(crate) fn claims(&self, shard: u32, term: u64, epoch: u64) -> Option<Claims> {
+    pub(crate) fn claims(&self, shard: u32, term: u64, epoch: u64) -> Option<ResyncReport> {
         let mut state = self.state();
         let told = state.told.entry(shard).or_default();
         if *told >= (term, epoch) {
@@ -479,7 +479,7 @@ impl Consumers {
         }
         let held = state.holds.of_shard(shard);
         let getting = state.getting.iter().filter(|(_, of)| **of == shard).map(|(number, _)| *number).collect();
-        Some(Claims { epoch, attachments, held, getting, under_way, attaching })
+        Some(ResyncReport { epoch, attachments, held, getting, under_way, attaching })
     }
 }
 

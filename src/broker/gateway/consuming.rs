@@ -9,7 +9,7 @@ use crate::{
     link::{Attachment, Call, Notice, Reply},
     metadata::QueueLocation,
     refusal::unavailable,
-    shard::Handed,
+    shard::UnsettledMessages,
 };
 
 /// The maximum number of messages that one command settles.
@@ -152,7 +152,14 @@ impl ShardClient {
     }
 
     /// Delivers messages to a consumer of this node. If the consumer is gone, requeues them and returns false.
-    pub(crate) fn deliver(&self, shard: u32, term: u64, consumer: u64, queue: QueueId, messages: Handed) -> bool {
+    pub(crate) fn deliver(
+        &self,
+        shard: u32,
+        term: u64,
+        consumer: u64,
+        queue: QueueId,
+        messages: UnsettledMessages,
+    ) -> bool {
         let (back, late) = self.consumers().deliver(shard, term, consumer, queue, messages);
         if let Some(late) = late {
             self.put_off(shard, queue, late);

@@ -28,7 +28,7 @@ impl ShardClient {
             if !consumers.is_empty() {
                 self.peers.notify(leader, Notice::WereActive { shard, term, consumers });
             }
-            self.peers.notify(leader, Notice::Claims { shard, term, claims });
+            self.peers.notify(leader, Notice::ResyncReport { shard, term, claims });
         };
         // Usually the leader has the report already, and settlements and credit should not wait for the lock then.
         if self.consumers().told(shard) < Some((term, epoch)) {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     counters::Counters,
-    link::{Peers, Tell},
+    link::{Notification, Peers},
     local::LocalNode,
     metadata::CatalogueClient,
     refusal::unavailable,
@@ -160,7 +160,7 @@ async fn in_time(told: oneshot::Receiver<()>) -> Result<(), Refusal> {
 impl Submit for ShardClient {
     fn submit(&self, shard: u32, request: Request) {
         if let Some(leader) = self.peers.leaders.of(shard) {
-            self.peers.send(leader, Tell::Submit { shard, request, time: self.peers.latest_stamp.get() });
+            self.peers.send(leader, Notification::Submit { shard, request, time: self.peers.latest_stamp.get() });
         }
     }
 }

@@ -255,7 +255,7 @@ pub(crate) struct ShardReport {
 
 /// What a node's consumers hold of a shard. Sent to each new leader, and to a leader that requests a resync.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Claims {
+pub(crate) struct ResyncReport {
     /// The leader's resync epoch that this report answers.
     pub(crate) epoch: u64,
     pub(crate) attachments: Vec<Attachment>,
@@ -270,7 +270,7 @@ pub(crate) struct Claims {
     pub(crate) attaching: Vec<u64>,
 }
 
-impl Claims {
+impl ResyncReport {
     /// Splits off the part of `held` that does not fit into one frame. The returned parts must be sent before the rest.
     pub(crate) fn take_parts(&mut self) -> Vec<Vec<HeldBy>> {
         let (mut parts, mut part, mut messages) = (Vec::new(), Vec::new(), 0);
@@ -301,12 +301,12 @@ pub(crate) struct Claimed {
 
 /// The resource that a node is short of, which blocks publishers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Shortage {
+pub(crate) enum BackpressureCause {
     Memory,
     Disk,
 }
 
-impl Shortage {
+impl BackpressureCause {
     /// Returns RabbitMQ's name for the resource.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -325,7 +325,7 @@ pub(crate) enum Notice {
     /// `alarm` is for the disk; an earlier version omits it.
     Leads {
         shards: Vec<(u32, u64)>,
-        alarm: Option<Shortage>,
+        alarm: Option<BackpressureCause>,
         accepts: bool,
         epoch: u64,
         time: u64,
@@ -334,7 +334,7 @@ pub(crate) enum Notice {
     /// The outcomes of requests of the receiver's run: each was applied, or another request is expected first.
     Outcomes { shard: u32, run: u64, outcomes: Vec<(u64, Option<u64>)> },
     /// What the sender's consumers hold, for the leader of `term`.
-    Claims { shard: u32, term: u64, claims: Claims },
+    ResyncReport { shard: u32, term: u64, claims: ResyncReport },
     /// Detaches a consumer.
     Detach { shard: u32, queue: u64, consumer: u64 },
     /// Returns credit for `deliveries` messages that a consumer has passed on.
@@ -342,7 +342,7 @@ pub(crate) enum Notice {
     /// A consumer's queue is gone.
     Gone { consumer: u64 },
     /// The sender's earlier messages, or answers to its gets, may be lost. The receiver must request a resync.
-    Doubt,
+    ResyncRequest,
     /// The first unarchived entry of each listed group. The sender leads these groups.
     Archived { shards: Vec<(u32, u64)> },
     /// A request of the receiver's run was applied, except for its commands for `queues`, which no longer exist.
@@ -351,8 +351,8 @@ pub(crate) enum Notice {
     GaveUp { shard: u32, queue: u64, number: u64 },
     /// Changes a consumer's prefetch limit.
     Limit { shard: u32, queue: u64, consumer: u64, prefetch: Option<u16> },
-    /// Part of what the sender's consumers hold. The leader of `term` must wait for more; [`Notice::Claims`] is the
-    /// last part.
+    /// Part of what the sender's consumers hold. The leader of `term` must wait for more; [`Notice::ResyncReport`]
+    /// is the last part.
     Holds { shard: u32, term: u64, held: Vec<HeldBy> },
     /// No request of the receiver's run is applied, because a later run is known.
     Earlier { shard: u32, run: u64, than: u64 },
@@ -361,8 +361,8 @@ pub(crate) enum Notice {
     Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult>, time: u64 },
     /// A consumer on the receiver is now the single active consumer of its queue. From level 9 on.
     Activated { consumer: u64, activation: Activation },
-    /// Tells the leader of `term` which of the sender's consumers were active; [`Notice::Claims`] follows. From level 9
-    /// on.
+    /// Tells the leader of `term` which of the sender's consumers were active; [`Notice::ResyncReport`] follows.
+    /// From level 9 on.
     WereActive { shard: u32, term: u64, consumers: Vec<ActiveConsumer> },
 }
 
@@ -395,7 +395,7 @@ impl Notice {
 
 /// A one-way message between nodes. It may carry client messages.
 #[derive(Debug)]
-pub(crate) enum Tell {
+pub(crate) enum Notification {
     /// A request for the shard's leader, to be stamped no earlier than `time`. Below level 9, `time` is 0 and is not
     /// sent.
     Submit { shard: u32, request: Request, time: u64 },
@@ -412,7 +412,7 @@ const DELIVER: u8 = 2;
 const NOTICE: u8 = 3;
 const REPLY: u8 = 4;
 
-impl Tell {
+impl Notification {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         match self {
@@ -512,12 +512,12 @@ mod tests {
         let claimed = Claimed { holding: Unsettled { message: u64::MAX, returns: 0 }, given_back: false };
         let held = |consumer, messages| (1, consumer, vec![claimed; messages]);
         let all = [held(1, CLAIMED_TOGETHER), held(1, 5), held(2, CLAIMED_TOGETHER - 5), held(3, 1), held(4, 1)];
-        let mut claims = Claims { held: all.to_vec(), ..Claims::default() };
+        let mut claims = ResyncReport { held: all.to_vec(), ..ResyncReport::default() };
         let parts = claims.take_parts();
         assert_eq!((&parts[..], &claims.held[..]), (&[all[..1].to_vec(), all[1..3].to_vec()][..], &all[3..]));
         assert!(claims.take_parts().is_empty());
         let held = parts.into_iter().next().unwrap();
-        assert!(Tell::Notice(Notice::Holds { shard: 1, term: 1, held }).encode().len() < 1 << 20);
+        assert!(Notification::Notice(Notice::Holds { shard: 1, term: 1, held }).encode().len() < 1 << 20);
     }
 
     #[test]
@@ -528,14 +528,14 @@ mod tests {
 
     #[test]
     fn what_a_node_does_not_know_of_is_taken_for_none() {
-        let claims = |under_way| Claims { epoch: 7, getting: vec![3], under_way, ..Claims::default() };
-        let notice = |under_way| encode(&Notice::Claims { shard: 1, term: 2, claims: claims(under_way) });
+        let claims = |under_way| ResyncReport { epoch: 7, getting: vec![3], under_way, ..ResyncReport::default() };
+        let notice = |under_way| encode(&Notice::ResyncReport { shard: 1, term: 2, claims: claims(under_way) });
         let whole = notice(Vec::new());
-        let Ok(Notice::Claims { claims, .. }) = decode(&whole[..whole.len() - 2]) else { panic!("it is read") };
+        let Ok(Notice::ResyncReport { claims, .. }) = decode(&whole[..whole.len() - 2]) else { panic!("it is read") };
         assert_eq!((claims.epoch, claims.getting, claims.under_way), (7, vec![3], Vec::new()));
         assert!(claims.attaching.is_empty());
         let more = notice(vec![(3, Window { deliveries: 1, bytes: 2 })]);
-        assert!(matches!(decode(&more), Ok(Notice::Claims { .. })));
+        assert!(matches!(decode(&more), Ok(Notice::ResyncReport { .. })));
         assert!(decode::<Notice>(&[200]).is_err());
         let purged = encode(&Reply::Purged { messages: 9, left: None });
         assert!(matches!(decode(&purged[..purged.len() - 1]), Ok(Reply::Purged { messages: 9, left: None })));

@@ -195,7 +195,7 @@ mod tests {
         let (out, waiting) = Outgoing::new();
         let frame = Bytes::from(vec![0; 1 << 20]);
         let mut sent = 0;
-        while out.send(Kind::Tell, 0, frame.clone()) {
+        while out.send(Kind::Notification, 0, frame.clone()) {
             sent += frame.len();
         }
         assert_eq!(sent, MAX_WAITING_BYTES);
@@ -212,7 +212,7 @@ mod tests {
     async fn a_dialler_that_had_no_room_for_a_frame_ends_behind_those_that_it_took() {
         let (out, waiting) = Outgoing::new();
         let large = Bytes::from(vec![0; 1 << 20]);
-        while out.send(Kind::Tell, 0, large.clone()) {}
+        while out.send(Kind::Notification, 0, large.clone()) {}
         let (asked, pings) = (Asked::default(), Pings::default());
         let (mut near, _far) = tokio::io::duplex(1);
         let mut read = Box::pin(read_answers(&mut near, &out, &asked, &pings));
@@ -228,10 +228,10 @@ mod tests {
         let (out, waiting) = Outgoing::new();
         let large = Bytes::from(vec![0; ROOM]);
         for _ in 1..MAX_WAITING_BYTES / ROOM {
-            assert!(out.send(Kind::Tell, 0, large.clone()));
+            assert!(out.send(Kind::Notification, 0, large.clone()));
         }
         for _ in 0..ROOM / size_of::<(Bytes, Bytes)>() {
-            out.send(Kind::Tell, 0, Bytes::from("limit"));
+            out.send(Kind::Notification, 0, Bytes::from("limit"));
         }
         assert!(out.is_overfull(), "their places in the queue alone take what was left");
         let mut written = Box::pin(tokio::task::coop::unconstrained(write(tokio::io::sink(), waiting)));
@@ -245,8 +245,8 @@ mod tests {
         let mut sent = Vec::new();
         for (number, length) in (0..).zip([0, 1, GATHERED_BYTES - 1, GATHERED_BYTES, 7, 3 * PIECE + 5, 0]) {
             let content: Bytes = (0..=250).cycle().take(length).collect();
-            sent.extend([frame::head(Kind::Tell, number, &[], length), content.clone()].concat());
-            assert!(out.send(Kind::Tell, number, content));
+            sent.extend([frame::head(Kind::Notification, number, &[], length), content.clone()].concat());
+            assert!(out.send(Kind::Notification, number, content));
         }
         let (near, mut far) = tokio::io::duplex(5000);
         let mut received = vec![0; sent.len()];

@@ -166,7 +166,7 @@ impl Peer {
     /// Sends a one-way message. Messages arrive in order, but may be lost if the connection breaks.
     pub(crate) fn tell(&self, message: Bytes) {
         if let Some(open) = &*self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner) {
-            open.out.send(Kind::Tell, 0, message);
+            open.out.send(Kind::Notification, 0, message);
         }
     }
 
@@ -445,7 +445,7 @@ mod tests {
         let (mut near, _far) = tokio::io::duplex(1);
         let send = async {
             for _ in 0..20 {
-                out.send(Kind::Tell, 0, Bytes::from(vec![0; 1 << 20]));
+                out.send(Kind::Notification, 0, Bytes::from(vec![0; 1 << 20]));
                 sleep(PING).await;
             }
         };

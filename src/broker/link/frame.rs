@@ -32,7 +32,7 @@ pub(super) enum Kind {
     /// An error message in place of an answer.
     Refusal = 4,
     /// A one-way message.
-    Tell = 5,
+    Notification = 5,
     /// Requests a pong. When sent to the dialler, it is only a keepalive.
     Ping = 6,
     /// Answers a ping. Its number is the connection time (`deadline.rs`), or 0 from an earlier build. When sent by the
@@ -48,7 +48,7 @@ impl Kind {
             2 => Self::Call,
             3 => Self::Answer,
             4 => Self::Refusal,
-            5 => Self::Tell,
+            5 => Self::Notification,
             6 => Self::Ping,
             7 => Self::Pong,
             value => return Err(Malformed::Unknown { field: "frame kind", value: value.into() }),

@@ -9,7 +9,7 @@ use std::{
 use ferrymq_replication::NodeId;
 use tokio::sync::watch;
 
-use super::{Peers, Shortage};
+use super::{BackpressureCause, Peers};
 
 /// The known shard leaders, and the state of each peer.
 pub(crate) struct Leaders {
@@ -25,7 +25,7 @@ pub(crate) struct Leaders {
 pub(crate) struct PeerState {
     /// The shards that the peer leads, according to its last report.
     pub(crate) leads: BTreeSet<u32>,
-    pub(crate) alarm: Option<Shortage>,
+    pub(crate) alarm: Option<BackpressureCause>,
     /// Set independently of which shortage `alarm` names.
     is_short_of_memory: bool,
     pub(crate) accepts: bool,
@@ -119,10 +119,13 @@ impl Leaders {
     }
 
     /// Returns the first peer and shortage for which `counts` is true.
-    pub(crate) fn any_alarm(&self, counts: impl Fn(NodeId, Shortage) -> bool) -> Option<(NodeId, Shortage)> {
+    pub(crate) fn any_alarm(
+        &self,
+        counts: impl Fn(NodeId, BackpressureCause) -> bool,
+    ) -> Option<(NodeId, BackpressureCause)> {
         let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
         let mut alarms = others.iter().flat_map(|(node, other)| {
-            let memory = other.is_short_of_memory.then_some(Shortage::Memory);
+            let memory = other.is_short_of_memory.then_some(BackpressureCause::Memory);
             other.alarm.into_iter().chain(memory).map(move |shortage| (*node, shortage))
         });
         alarms.find(|(node, shortage)| counts(*node, *shortage))
@@ -137,14 +140,16 @@ impl Peers {
     }
 
     /// Returns this node's shortage, if any. Disk takes precedence over memory.
-    pub(crate) fn shortage(&self) -> Option<Shortage> {
-        let disk = self.local.store.is_short_of_space().then_some(Shortage::Disk);
-        disk.or_else(|| self.local.is_over_high_water().then_some(Shortage::Memory))
+    pub(crate) fn shortage(&self) -> Option<BackpressureCause> {
+        let disk = self.local.store.is_short_of_space().then_some(BackpressureCause::Disk);
+        disk.or_else(|| self.local.is_over_high_water().then_some(BackpressureCause::Memory))
     }
 
     /// Whether this node or a reachable peer is short of disk space.
     pub(crate) fn is_any_disk_short(&self) -> bool {
-        let counts = |node: NodeId, shortage: Shortage| shortage == Shortage::Disk && self.is_within_reach(node);
+        let counts = |node: NodeId, shortage: BackpressureCause| {
+            shortage == BackpressureCause::Disk && self.is_within_reach(node)
+        };
         self.local.store.is_short_of_space() || self.leaders.any_alarm(counts).is_some()
     }
 }

@@ -182,7 +182,7 @@ async fn read<R: Receive>(
                     since = Instant::now();
                 }
                 Kind::Pong => next_deadline = Some(frame.number),
-                Kind::Tell => receiver.tell(&hello, frame.content),
+                Kind::Notification => receiver.tell(&hello, frame.content),
                 Kind::Raft | Kind::Call => {
                     let permit = limit.clone().acquire_owned().await.map_err(io::Error::other)?;
                     let (receiver, out, hello) = (receiver.clone(), out.clone(), hello.clone());
@@ -329,7 +329,7 @@ mod tests {
     async fn a_dialler_gets_signs_of_life_while_its_frame_keeps_coming_and_none_once_that_is_stuck() {
         let (seen, lanes) = (Arc::new(Seen::default()), Arc::new(Lanes::default()));
         let (mut near, _served) = greeted(&seen, &lanes, Hello::default()).await;
-        near.write_all(&frame::head(Kind::Tell, 0, &[], 100)).await.unwrap();
+        near.write_all(&frame::head(Kind::Notification, 0, &[], 100)).await.unwrap();
         let mut sign = [0; frame::HEAD_BYTES];
         for _ in 0..5 {
             sleep(SIGN_EVERY).await;
@@ -347,7 +347,7 @@ mod tests {
         let mut sign = [0; frame::HEAD_BYTES];
         for _ in 0..5 {
             sleep(SIGN_EVERY).await;
-            near.write_all(&frame::head(Kind::Tell, 0, &[], 0)).await.unwrap();
+            near.write_all(&frame::head(Kind::Notification, 0, &[], 0)).await.unwrap();
             timeout(SIGN_EVERY, near.read_exact(&mut sign)).await.unwrap().unwrap();
         }
     }
@@ -355,7 +355,7 @@ mod tests {
     #[tokio::test]
     async fn what_is_told_behind_a_call_takes_effect_behind_it() {
         let seen = Arc::new(Seen::default());
-        let frames = [frame::head(Kind::Call, 1, &[], 0), frame::head(Kind::Tell, 0, &[], 0)].concat();
+        let frames = [frame::head(Kind::Call, 1, &[], 0), frame::head(Kind::Notification, 0, &[], 0)].concat();
         let (out, _waiting) = Outgoing::new();
         read(&frames[..], out, Arc::default(), OwnTime::begin(), &seen).await.unwrap();
         assert_eq!(*seen.0.lock().unwrap(), ["asked", "told"]);

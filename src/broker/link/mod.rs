@@ -52,8 +52,8 @@ use ferrymq_replication::{Lane, NodeId, TransportError};
 
 pub(crate) use activation::{Activation, ActiveConsumer};
 pub(crate) use call::{
-    Attachment, CLAIMED_TOGETHER, Call, Claimed, Claims, GetReply, HeldBy, Notice, QueueCounts, Reply, ShardReport,
-    Shortage, Tell, decode, encode,
+    Attachment, BackpressureCause, CLAIMED_TOGETHER, Call, Claimed, GetReply, HeldBy, Notice, Notification,
+    QueueCounts, Reply, ResyncReport, ShardReport, decode, encode,
 };
 pub(crate) use dial::{Peer, ask};
 pub(crate) use frame::Hello;
@@ -90,11 +90,11 @@ pub(crate) trait Receive: Send + Sync + 'static {
 }
 
 /// The links to all other nodes.
-pub(crate) struct Links {
+pub(crate) struct PeerLinks {
     peers: RwLock<HashMap<NodeId, Arc<Peer>>>,
 }
 
-impl Links {
+impl PeerLinks {
     pub(crate) fn new() -> Self {
         Self { peers: RwLock::default() }
     }

@@ -12,7 +12,8 @@ use ferrymq_replication::{Lane, LatestTime, NodeId, Transport, TransportError};
 use futures::future::BoxFuture;
 
 use super::{
-    Call, Hello, Links, Notice, Peer, Reply, Tell, clock::Clocks, decode, encode, leaders::Leaders, reach::Reach,
+    Call, Hello, Notice, Notification, Peer, PeerLinks, Reply, clock::Clocks, decode, encode, leaders::Leaders,
+    reach::Reach,
 };
 use crate::{local::LocalNode, node::Parts, timeouts::ATTEMPT};
 
@@ -30,7 +31,7 @@ pub(crate) struct Peers {
     pub(super) local: Arc<LocalNode>,
     /// Receives what this node sends to itself. It is the only reference from a duty to those above it.
     own: Weak<Parts>,
-    pub(crate) links: Links,
+    pub(crate) links: PeerLinks,
     pub(crate) reach: Reach,
     /// The run of each peer, from its hello.
     pub(crate) runs: Mutex<BTreeMap<NodeId, u64>>,
@@ -45,7 +46,7 @@ impl Peers {
         Arc::new(Self {
             local: local.clone(),
             own,
-            links: Links::new(),
+            links: PeerLinks::new(),
             reach: Reach::default(),
             runs: Mutex::default(),
             leaders: Leaders::default(),
@@ -91,7 +92,7 @@ impl Peers {
     /// Sends a message to any node. It is lost if the connection breaks, and otherwise arrives in order.
     ///
     /// This node handles its own messages before the call returns, unencoded and under the caller's locks.
-    pub(crate) fn send(&self, to: NodeId, message: Tell) {
+    pub(crate) fn send(&self, to: NodeId, message: Notification) {
         if to == self.local.id() {
             if let Some(own) = self.own.upgrade() {
                 own.dispatch(to, message);
@@ -103,7 +104,7 @@ impl Peers {
 
     /// Sends a notice to any node, by [`Self::send`].
     pub(crate) fn notify(&self, to: NodeId, notice: Notice) {
-        self.send(to, Tell::Notice(notice));
+        self.send(to, Notification::Notice(notice));
     }
 
     /// Calls any node. Returns `None` if it refuses, or if another node does not answer within `limit`.

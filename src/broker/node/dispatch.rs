@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::Parts;
 use crate::{
     lifecycle::Remains,
-    link::{ANOTHER_TOKEN, Call, Hello, Notice, Receive, Reply, Shortage, Tell, decode, encode},
+    link::{ANOTHER_TOKEN, BackpressureCause, Call, Hello, Notice, Notification, Receive, Reply, decode, encode},
     metadata::{CATALOGUE_GROUP, CatalogueClient},
     timeouts::{ATTEMPT, PATIENCE, TO_FLUSH},
 };
@@ -66,7 +66,7 @@ impl Receive for Parts {
     }
 
     fn tell(&self, from: &Hello, message: Bytes) {
-        match Tell::decode(message) {
+        match Notification::decode(message) {
             Ok(message) => self.dispatch(from.node, message),
             Err(error) => tracing::warn!(from = from.node, %error, "a message of another node cannot be read"),
         }
@@ -100,9 +100,9 @@ impl Parts {
     }
 
     /// Handles a message of any node. If this node sent `Deliver`, `Activated` or `Gone` itself, their shard is locked meanwhile.
-    pub(crate) fn dispatch(&self, from: NodeId, message: Tell) {
+    pub(crate) fn dispatch(&self, from: NodeId, message: Notification) {
         match message {
-            Tell::Submit { shard, request, time } => {
+            Notification::Submit { shard, request, time } => {
                 if let Some(replica) = self.replicas.get(shard)
                     && (from == self.local.id() || replica.group.leadership().borrow().leading)
                 {
@@ -112,14 +112,14 @@ impl Parts {
                     replica.batcher.push(request);
                 }
             }
-            Tell::Deliver { shard, term, to, queue, messages } => {
+            Notification::Deliver { shard, term, to, queue, messages } => {
                 // A remote leader may have received the consumer's detach before it attached the consumer.
                 if !self.shards.deliver(shard, term, to.consumer, queue, messages) && from != self.local.id() {
                     self.peers.notify(from, Notice::Detach { shard, queue: queue.get(), consumer: to.consumer });
                 }
             }
-            Tell::Reply { virtual_host, message } => self.sessions.replies.deliver(&virtual_host, &message),
-            Tell::Notice(notice) => self.on_notice(from, notice),
+            Notification::Reply { virtual_host, message } => self.sessions.replies.deliver(&virtual_host, &message),
+            Notification::Notice(notice) => self.on_notice(from, notice),
         }
     }
 
@@ -158,7 +158,7 @@ impl Parts {
                 self.shards.consumers().gone(consumer);
             }
             Notice::Gone { consumer } => self.shards.on_gone(consumer),
-            Notice::Claims { shard, term, claims } => self.replicas.on_claims(from, shard, term, claims),
+            Notice::ResyncReport { shard, term, claims } => self.replicas.on_claims(from, shard, term, claims),
             Notice::Holds { shard, term, held } => {
                 if let Some(replica) = self.replicas.get(shard) {
                     replica.group.machine().claim_some(from, term, held);
@@ -170,7 +170,7 @@ impl Parts {
                     replica.group.machine().were_active(from, term, consumers);
                 }
             }
-            Notice::Doubt => {
+            Notice::ResyncRequest => {
                 self.replicas.doubt(from);
                 self.shards.send_again_to(from);
             }
@@ -306,7 +306,7 @@ impl Parts {
         &self,
         from: NodeId,
         shards: Vec<(u32, u64)>,
-        alarm: Option<Shortage>,
+        alarm: Option<BackpressureCause>,
         accepts: bool,
         epoch: u64,
     ) {
@@ -325,7 +325,7 @@ impl Parts {
         if reachable {
             self.replicas.doubt(node);
             // Messages to the node, and its answers to gets, may have been lost too, so it must request a resync.
-            self.peers.notify(node, Notice::Doubt);
+            self.peers.notify(node, Notice::ResyncRequest);
             return self.shards.send_again_to(node);
         }
         self.sessions.update_blocked();

@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use ferrymq_queue::{ConsumerKey, Effects, Enforcement, QueueId};
 
-use super::{Handed, Replicas, ShardState};
+use super::{Replicas, ShardState, UnsettledMessages};
 use crate::{
     counters::Count,
-    link::{Activation, Notice, Tell},
+    link::{Activation, Notice, Notification},
 };
 
 /// What a shard's leader has decided, and [`Replicas::carry_out`] does.
 pub(crate) enum Action {
     /// Send messages to a consumer.
-    Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Handed },
+    Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: UnsettledMessages },
     /// Cancel a consumer, as its queue is gone or has another, exclusive consumer.
     Cancel { to: ConsumerKey },
     /// Look for outbound messages that are to be routed or sent.
@@ -68,7 +68,7 @@ impl Replicas {
     fn carry_out(self: &Arc<Self>, action: Action) {
         match action {
             Action::Deliver { shard, term, to, queue, messages } => {
-                self.peers.send(to.node, Tell::Deliver { shard, term, to, queue, messages });
+                self.peers.send(to.node, Notification::Deliver { shard, term, to, queue, messages });
             }
             Action::Cancel { to } => self.peers.notify(to.node, Notice::Gone { consumer: to.consumer }),
             Action::Forward { shard } => self.wake_forwarding(shard),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use super::{Lost, Replicas, Taken};
 use crate::{
     gateway::SETTLED_TOGETHER,
-    link::{Attachment, Claims, GetReply, Notice},
+    link::{Attachment, GetReply, Notice, ResyncReport},
     timeouts::{ATTEMPT, TO_READ},
 };
 
@@ -61,7 +61,7 @@ impl Replicas {
     }
 
     /// Handles a node's resync report.
-    pub(crate) fn on_claims(&self, from: NodeId, shard: u32, term: u64, claims: Claims) {
+    pub(crate) fn on_claims(&self, from: NodeId, shard: u32, term: u64, claims: ResyncReport) {
         let Some(replica) = self.get(shard) else { return };
         let lost = replica.group.machine().claim(from, term, claims);
         self.take_back(shard, lost);

@@ -13,11 +13,11 @@ use ferrymq_queue::{
 use ferrymq_replication::NodeId;
 
 use super::{
-    Handed,
+    UnsettledMessages,
     action::{Act, Action},
-    doubt::Doubt,
     entry_cache::{EntryCache, detached},
     missed::{Holders, Missed},
+    pending_resync::PendingResync,
     rules::{AgreedTime, Rules},
     unread::Unread,
 };
@@ -58,7 +58,7 @@ pub(super) struct LeaderState {
     pub(super) rules: Rules,
     pub(super) bodies: EntryCache,
     /// Nodes that were asked to resync.
-    pub(super) doubts: BTreeMap<NodeId, Doubt>,
+    pub(super) doubts: BTreeMap<NodeId, PendingResync>,
     /// Queues whose next message must be read from the log first.
     unread: Unread,
     /// The queue for which entries are being read: one at a time, in turns.
@@ -293,7 +293,7 @@ impl LeaderState {
 
     /// Starts a resync of `node`: the deliveries sent to it so far may have been lost.
     pub(super) fn doubt(&mut self, node: NodeId, epoch: u64) {
-        self.doubts.insert(node, Doubt::new(epoch, node, &mut self.dispatchers));
+        self.doubts.insert(node, PendingResync::new(epoch, node, &mut self.dispatchers));
     }
 
     /// Whether all consumers of a queue are on nodes that must resync or are unreachable. They may have left without
@@ -343,7 +343,7 @@ impl LeaderState {
     }
 
     fn deliver(&self, shard: u32, id: QueueId, out: Vec<Dispatched>, act: &Act) {
-        let mut by_consumer: BTreeMap<ConsumerKey, Handed> = BTreeMap::new();
+        let mut by_consumer: BTreeMap<ConsumerKey, UnsettledMessages> = BTreeMap::new();
         for Dispatched { to, holding, message } in out {
             by_consumer.entry(to).or_default().push((holding, message));
         }

@@ -7,7 +7,7 @@ use ferrymq_replication::{NodeId, task};
 use super::Replicas;
 use crate::{
     counters::Count,
-    link::{Notice, Tell},
+    link::{Notice, Notification},
 };
 
 /// How long a new leader waits for the nodes to begin their resync reports.
@@ -18,7 +18,7 @@ impl Replicas {
     pub(super) fn tell_leads(&self, node: NodeId) {
         let Some(peer) = self.peers.links.peer(node) else { return };
         let epoch = self.peers.leaders.other(node, |other| other.released);
-        peer.tell(Tell::Notice(self.leads(epoch)).encode());
+        peer.tell(Notification::Notice(self.leads(epoch)).encode());
     }
 
     /// Builds the announcement for other nodes. It lists a shard only once that is recorded as begun. Until then, the

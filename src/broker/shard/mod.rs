@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `replicas.rs` | [`Replicas`]: the replicas that are open on this node |
 //! | `state.rs` | [`ShardState`]: the replicated state machine, and the dispatchers while this replica leads |
-//! | `state/claims.rs` | resync: nodes report their unsettled deliveries to the leader |
+//! | `state/resync.rs` | resync: nodes report their unsettled deliveries to the leader |
 //! | `state/get.rs` | takes single messages for `basic.get` |
 //! | `state/renewal.rs` | decides whether a redeclared auto-delete queue is kept |
 //! | `leader_state.rs`, `entry_cache.rs` | the leader's unreplicated state; its cache of log entries |
@@ -12,7 +12,7 @@
 //! | `timers.rs` | the leader's timers for queues |
 //! | `configuring.rs` | the leader keeps the attributes of its queues equal to the catalogue's |
 //! | `unread.rs` | queues that wait for a log entry to be read from disk |
-//! | `doubt.rs` | deliveries that a broken connection may have lost |
+//! | `pending_resync.rs` | deliveries that a broken connection may have lost |
 //! | `missed.rs` | consumers that the leader dropped with their unreachable node, and that may return |
 //! | `logs.rs` | stateless reads of logs (streams) from any replica |
 //! | `in_turn.rs` | queues journal reads, each with a deadline for its start |
@@ -38,7 +38,6 @@ mod compaction;
 mod configuring;
 mod consuming;
 mod deletion;
-mod doubt;
 mod entry_cache;
 mod forwarding;
 mod in_turn;
@@ -48,6 +47,7 @@ mod log_answers;
 mod log_requests;
 mod logs;
 mod missed;
+mod pending_resync;
 mod purging;
 mod reconcile;
 mod replica;
@@ -66,4 +66,4 @@ pub(crate) use reconcile::InFlight;
 pub(crate) use replica::Replica;
 pub(crate) use replicas::Replicas;
 pub use replicas::ScrubFigures;
-pub(crate) use state::{Closing, Handed, Lost, Renewal, ShardState, Taken};
+pub(crate) use state::{Closing, Lost, Renewal, ShardState, Taken, UnsettledMessages};

@@ -1,8 +1,8 @@
 //! The replicated state machine of a shard, and the dispatchers while this replica leads.
 
-mod claims;
 mod get;
 mod renewal;
+mod resync;
 mod rules;
 
 use std::{
@@ -34,7 +34,7 @@ use crate::{
 pub(crate) use self::{get::Taken, renewal::Renewal};
 
 /// Deliveries, each with its encoded message.
-pub(crate) type Handed = Vec<(Unsettled, Bytes)>;
+pub(crate) type UnsettledMessages = Vec<(Unsettled, Bytes)>;
 
 /// Unsettled messages that a node has lost, or that an unknown node (0) held. The leader of `term` requeues them.
 pub(crate) struct Lost {

@@ -18,7 +18,7 @@ use ferrymq_replication::in_memory;
 
 use super::*;
 use crate::{
-    link::{Claimed, Claims},
+    link::{Claimed, ResyncReport},
     shard::action::Action,
 };
 
@@ -157,7 +157,7 @@ fn a_queue_whose_consumer_was_back_between_two_looks_has_all_of_its_time_again()
     let (mut state, _) = leader(&told, &[&[(QUEUE, 1)]]);
     apply(&mut state, 2, |commands| commands.passing(QUEUE));
     state.find_deserted();
-    state.claim(2, 1, Claims { attachments: vec![attachment(7)], ..Claims::default() });
+    state.claim(2, 1, ResyncReport { attachments: vec![attachment(7)], ..ResyncReport::default() });
     state.node_gone(2);
     state.find_deserted();
     assert_eq!(state.attach(3, &attachment(8)), Some(true));
@@ -206,7 +206,7 @@ fn a_new_leader_waits_for_a_node_that_has_begun_to_tell_as_long_as_more_comes() 
         assert_eq!(state.attach(4, &attachment(9)), None);
         state.claim_some(2, 2, some(message));
     }
-    state.claim(2, 2, Claims::default());
+    state.claim(2, 2, ResyncReport::default());
     assert!(state.stop_waiting(2).is_some());
     state.attach(4, &Attachment { prefetch: None, ..attachment(9) }).unwrap();
     state.read(2, vec![(1, Some(entries[0].clone()))]);
@@ -226,7 +226,7 @@ fn a_queue_stays_that_a_node_may_consume_which_has_not_told_a_new_leader_in_time
         commands.create(QUEUE);
         commands.passing(QUEUE);
     });
-    let of = |consumer| Claims { attachments: vec![attachment(consumer)], ..Claims::default() };
+    let of = |consumer| ResyncReport { attachments: vec![attachment(consumer)], ..ResyncReport::default() };
     let leaves = |state: &mut ShardState, consumer| state.detach(ConsumerKey { node: 2, consumer }, QUEUE.get());
     state.lead(1, BTreeSet::from([2, 3]));
     state.claim(2, 1, of(7));
@@ -236,7 +236,7 @@ fn a_queue_stays_that_a_node_may_consume_which_has_not_told_a_new_leader_in_time
     assert!(state.close(QUEUE, IF_UNUSED).is_none());
     assert!(state.nodes().eq([2, 3]), "one that is out of reach is given up");
     state.attach(2, &attachment(8)).unwrap();
-    state.claim(3, 1, Claims::default());
+    state.claim(3, 1, ResyncReport::default());
     assert!(told.deserted.lock().unwrap().is_empty());
     leaves(&mut state, 8);
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
@@ -273,7 +273,7 @@ fn a_queue_is_not_unused_before_a_node_is_gone_that_a_new_leader_does_not_reach(
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     state.lead(1, BTreeSet::from([1]));
     state.not_heard(BTreeSet::from([2]));
-    state.claim(1, 1, Claims::default());
+    state.claim(1, 1, ResyncReport::default());
     assert!(state.count(&[QUEUE.get()]).is_some(), "it serves meanwhile");
     assert!(state.close(QUEUE, IF_UNUSED).is_none());
     assert!(state.nodes().eq([2]));
@@ -319,7 +319,7 @@ fn nobody_is_told_that_a_queue_is_there_which_goes_once_the_last_node_has_told()
     state.attach(2, &attachment(7)).unwrap();
     state.detach(ConsumerKey { node: 2, consumer: 7 }, QUEUE.get());
     assert_eq!(state.count(&[QUEUE.get()]), None, "who declares it again would lose what it publishes");
-    state.claim(3, 2, Claims::default());
+    state.claim(3, 2, ResyncReport::default());
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
 }
 
@@ -345,7 +345,7 @@ fn a_queue_goes_with_its_last_consumer_only_when_a_new_leader_has_heard_of_all_o
         commands.create(QUEUE);
         commands.passing(QUEUE);
     });
-    let of = |consumer| Claims { attachments: vec![attachment(consumer)], ..Claims::default() };
+    let of = |consumer| ResyncReport { attachments: vec![attachment(consumer)], ..ResyncReport::default() };
     state.lead(1, BTreeSet::from([2, 3]));
     state.claim(2, 1, of(7));
     state.detach(ConsumerKey { node: 2, consumer: 7 }, QUEUE.get());
@@ -356,7 +356,7 @@ fn a_queue_goes_with_its_last_consumer_only_when_a_new_leader_has_heard_of_all_o
     state.lead(2, BTreeSet::from([2, 3]));
     state.claim(2, 2, of(7));
     state.detach(ConsumerKey { node: 2, consumer: 7 }, QUEUE.get());
-    state.claim(3, 2, Claims::default());
+    state.claim(3, 2, ResyncReport::default());
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
 }
 
@@ -372,11 +372,11 @@ fn what_a_node_does_not_have_comes_back_and_what_it_was_handed_since_it_was_aske
     apply(&mut state, 3, |commands| commands.enqueue(QUEUE, &message(1)));
     assert_eq!(told.delivered.lock().unwrap().len(), 4);
     let claimed = |message| Claimed { holding: Unsettled { message, returns: 0 }, given_back: false };
-    let claims = |epoch, held: &[u64]| Claims {
+    let claims = |epoch, held: &[u64]| ResyncReport {
         epoch,
         attachments: vec![attachment(7)],
         held: vec![(QUEUE.get(), 7, held.iter().copied().map(claimed).collect())],
-        ..Claims::default()
+        ..ResyncReport::default()
     };
     let lost = |lost: Vec<Lost>| lost.into_iter().flat_map(|lost| lost.held).collect::<Vec<_>>();
     assert_eq!(lost(state.claim(2, 1, claims(0, &[2]))), [], "it did not hear the question yet");
@@ -441,7 +441,7 @@ fn nothing_is_purged_before_it_is_known_what_consumers_hold() {
     state.lead(2, BTreeSet::from([2]));
     assert_eq!(state.purge(QUEUE.get(), None), None);
     let held = vec![Claimed { holding: Unsettled { message: 1, returns: 0 }, given_back: false }];
-    state.claim(2, 2, Claims { held: vec![(QUEUE.get(), 7, held)], ..Claims::default() });
+    state.claim(2, 2, ResyncReport { held: vec![(QUEUE.get(), 7, held)], ..ResyncReport::default() });
     assert_eq!(state.purge(QUEUE.get(), None).map(|purge| purge.messages), Some(0));
 }
 
@@ -531,7 +531,7 @@ fn who_has_a_queue_for_itself_keeps_it_when_another_comes_first_to_a_new_leader(
     state.lead(2, BTreeSet::from([2]));
     assert_eq!(state.attach(3, &attachment(9)), None);
     let alone = Attachment { exclusive: true, ..attachment(7) };
-    state.claim(2, 2, Claims { attachments: vec![alone], ..Claims::default() });
+    state.claim(2, 2, ResyncReport { attachments: vec![alone], ..ResyncReport::default() });
     assert_eq!(state.attach(3, &attachment(9)), Some(false));
     assert!(told.gone.lock().unwrap().is_empty());
 }
@@ -545,9 +545,9 @@ fn a_consumer_has_a_queue_for_itself_that_an_earlier_one_of_its_node_had() {
     assert_eq!(state.attach(2, &alone(7)), Some(true));
     // That one goes and the next comes while the node is out of reach.
     state.doubt(2, 1);
-    state.claim(2, 1, Claims { epoch: 1, attachments: vec![alone(8)], ..Claims::default() });
+    state.claim(2, 1, ResyncReport { epoch: 1, attachments: vec![alone(8)], ..ResyncReport::default() });
     // Whoever comes from elsewhere by then is told that it is not there.
-    state.claim(3, 1, Claims { attachments: vec![attachment(9)], ..Claims::default() });
+    state.claim(3, 1, ResyncReport { attachments: vec![attachment(9)], ..ResyncReport::default() });
     assert_eq!(*told.gone.lock().unwrap(), [ConsumerKey { node: 3, consumer: 9 }]);
     apply(&mut state, 2, |commands| commands.enqueue(QUEUE, &message(1)));
     assert_eq!(*told.delivered.lock().unwrap(), [(2, 1, false)]);
@@ -563,7 +563,7 @@ fn nobody_is_refused_for_a_consumer_that_may_have_left_while_a_link_was_broken()
         assert_eq!(state.attach(3, &alone(9)), Some(false));
         state.doubt(2, epoch);
         assert_eq!(state.attach(3, &alone(9)), None);
-        state.claim(2, 1, Claims { epoch, attachments, ..Claims::default() });
+        state.claim(2, 1, ResyncReport { epoch, attachments, ..ResyncReport::default() });
         assert_eq!(state.attach(3, &alone(9)), Some(is_free));
     }
     // Node 3 never tells.

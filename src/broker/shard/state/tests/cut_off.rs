@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn consuming(consumer: u64) -> Claims {
-    Claims { attachments: vec![attachment(consumer)], ..Claims::default() }
+fn consuming(consumer: u64) -> ResyncReport {
+    ResyncReport { attachments: vec![attachment(consumer)], ..ResyncReport::default() }
 }
 
 /// The leader has heard of a consumer at node 3, or nothing of that node.
-fn left_at(told: &Arc<Told>, of_node_3: Option<Claims>) -> ShardState {
+fn left_at(told: &Arc<Told>, of_node_3: Option<ResyncReport>) -> ShardState {
     let (mut state, _) = leader(told, &[&[(QUEUE, 1)]]);
     apply(&mut state, 2, |commands| commands.passing(QUEUE));
     state.not_heard(BTreeSet::from([3]));
@@ -82,7 +82,7 @@ fn a_look_from_before_the_leader_paused_does_not_count_against_a_consumer() {
 fn a_queue_goes_as_soon_as_a_node_that_was_cut_off_is_back_without_a_consumer() {
     in_both_cases(|mut state, told| {
         assert!(told.deserted.lock().unwrap().is_empty());
-        state.claim(3, 1, Claims::default());
+        state.claim(3, 1, ResyncReport::default());
         assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
     });
 }
@@ -91,7 +91,7 @@ fn a_queue_goes_as_soon_as_a_node_that_was_cut_off_is_back_without_a_consumer() 
 fn a_queue_that_waits_for_a_consumer_that_is_cut_off_stays_when_it_is_declared_again() {
     in_both_cases(|mut state, told| {
         assert_eq!(state.renew(QUEUE, |_| true), Some(Renewal::Begun { term: 1 }));
-        state.claim(3, 1, Claims::default());
+        state.claim(3, 1, ResyncReport::default());
         apply(&mut state, 3, |commands| commands.renew(QUEUE, 1));
         state.find_deserted();
         state.find_deserted();
@@ -103,6 +103,6 @@ fn a_queue_that_waits_for_a_consumer_that_is_cut_off_stays_when_it_is_declared_a
 #[test]
 fn a_queue_does_not_wait_for_a_node_that_is_known_to_have_had_no_consumer_of_it() {
     let told = Arc::new(Told::default());
-    left_at(&told, Some(Claims::default()));
+    left_at(&told, Some(ResyncReport::default()));
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
 }

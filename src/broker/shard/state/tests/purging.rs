@@ -18,7 +18,7 @@ fn a_purge_leaves_what_is_held_at_a_node_that_a_new_leader_hears_late() {
         assert_eq!(state.purge(QUEUE.get(), None), None);
         assert_eq!(state.purge_next(QUEUE, &mut purge), None, "nor does one go on that has begun in an earlier term");
         let held = vec![Claimed { holding: Unsettled { message: 1, returns: 0 }, given_back: false }];
-        state.claim(2, 2, Claims { held: vec![(QUEUE.get(), 7, held)], ..Claims::default() });
+        state.claim(2, 2, ResyncReport { held: vec![(QUEUE.get(), 7, held)], ..ResyncReport::default() });
         let mut purge = state.purge(QUEUE.get(), None).unwrap();
         assert_eq!((purge.messages, state.purge_next(QUEUE, &mut purge)), (1, Some(vec![2])));
     }
@@ -62,7 +62,7 @@ fn a_purge_leaves_what_a_get_or_a_cancelled_consumer_holds_at_a_node_that_was_gi
         assert_eq!(state.purge(QUEUE.get(), None), None);
         assert_eq!(state.purge_next(QUEUE, &mut Purge { next: 1, last: 2, messages: 2 }), None);
         let held = vec![Claimed { holding: Unsettled { message: 1, returns: 0 }, given_back: false }];
-        state.claim(2, 1, Claims { held: vec![(QUEUE.get(), 7, held)], ..Claims::default() });
+        state.claim(2, 1, ResyncReport { held: vec![(QUEUE.get(), 7, held)], ..ResyncReport::default() });
         let mut purge = state.purge(QUEUE.get(), None).unwrap();
         assert_eq!((purge.messages, state.purge_next(QUEUE, &mut purge)), (1, Some(vec![2])));
     }

@@ -8,8 +8,8 @@ use ferrymq_replication::NodeId;
 
 use super::{Lost, ShardState, consumer_of, find};
 use crate::{
-    link::{Claimed, Claims, HeldBy},
-    shard::{action::Action, doubt::missing, leader_state::LeaderState},
+    link::{Claimed, HeldBy, ResyncReport},
+    shard::{action::Action, leader_state::LeaderState, pending_resync::missing},
 };
 
 /// How many times [`ShardState::stop_waiting`] keeps waiting for a node after the latest part of its report.
@@ -74,7 +74,7 @@ impl ShardState {
     }
 
     /// Completes a node's resync. Returns the lost messages: those that it was believed to hold but does not.
-    pub(crate) fn claim(&mut self, node: NodeId, term: u64, mut claims: Claims) -> Vec<Lost> {
+    pub(crate) fn claim(&mut self, node: NodeId, term: u64, mut claims: ResyncReport) -> Vec<Lost> {
         self.claim_some(node, term, std::mem::take(&mut claims.held));
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) else { return Vec::new() };
         tracing::trace!(shard = self.shard, node, term, ?claims, "is told");

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use ferrymq_queue::{ConsumerKey, Dispatcher, QueueId, Unsettled};
 
-use crate::link::Claims;
+use crate::link::ResyncReport;
 
 /// A pending resync of a node. The dispatchers mark all messages that it was believed to hold at the request as in
 /// doubt.
-pub(super) struct Doubt {
+pub(super) struct PendingResync {
     /// A report of this epoch or a later one completes the resync.
     epoch: u64,
     attached: Vec<(QueueId, ConsumerKey)>,
 }
 
-impl Doubt {
+impl PendingResync {
     /// Marks the unsettled messages of `node` in `dispatchers` as in doubt.
     pub(super) fn new(epoch: u64, node: u64, dispatchers: &mut HashMap<QueueId, Dispatcher>) -> Self {
         let mut attached = Vec::new();
@@ -25,12 +25,12 @@ impl Doubt {
         Self { epoch, attached }
     }
 
-    pub(super) fn is_settled_by(&self, claims: &Claims) -> bool {
+    pub(super) fn is_settled_by(&self, claims: &ResyncReport) -> bool {
         claims.epoch >= self.epoch
     }
 
     /// Returns the consumers that the node's report does not list as attached.
-    pub(super) fn gone(self, claims: &Claims) -> Vec<(QueueId, ConsumerKey)> {
+    pub(super) fn gone(self, claims: &ResyncReport) -> Vec<(QueueId, ConsumerKey)> {
         let there: HashSet<u64> = claims.attachments.iter().map(|attachment| attachment.consumer).collect();
         self.attached.into_iter().filter(|(_, key)| !there.contains(&key.consumer)).collect()
     }
