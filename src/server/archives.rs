@@ -7,7 +7,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{ArchiveConfiguration, ArchiveDestination};
-use ferrymq_archive::{Archive, Destination, DestinationError, Key, KeyError, Place, Secret};
+use ferrymq_archive::{Archive, ArchiveLocation, Destination, DestinationError, Key, KeyError, Secret};
 use ferrymq_broker::{ArchiveOpener, Archiving};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -68,19 +68,19 @@ pub enum ArchiveOpenError {
 pub fn open_archive(configuration: &ArchiveConfiguration) -> Result<Archive, ArchiveOpenError> {
     let secrets = Secrets(configuration.secrets.as_deref());
     let place = match configuration.destination.clone() {
-        ArchiveDestination::Directory { path } => Place::Directory { path },
+        ArchiveDestination::Directory { path } => ArchiveLocation::Directory { path },
         ArchiveDestination::S3 { bucket, prefix, endpoint, region } => {
             let credentials = secrets.pair("access-key-id", "secret-access-key")?;
             let authorities = secrets.read("ca.crt")?;
-            Place::S3 { bucket, prefix, endpoint, region, credentials, authorities }
+            ArchiveLocation::S3 { bucket, prefix, endpoint, region, credentials, authorities }
         }
         ArchiveDestination::Gcs { bucket, prefix } => {
             let service_account = secrets.read("service-account.json")?.map(Secret::new);
-            Place::Gcs { bucket, prefix, service_account }
+            ArchiveLocation::Gcs { bucket, prefix, service_account }
         }
         ArchiveDestination::Azure { account, container, prefix } => {
             let access_key = secrets.read("access-key")?.map(Secret::new);
-            Place::Azure { account, container, prefix, access_key }
+            ArchiveLocation::Azure { account, container, prefix, access_key }
         }
     };
     Ok(Archive::new(Destination::open(place)?, &configuration.folder, secrets.key(configuration.encrypted)?))
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn a_key_is_any_bytes_and_white_space_around_a_text_is_no_part_of_it() {
         let directory = tempfile::tempdir().unwrap();
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let archive_with = |key: Option<Key>| Archive::new(destination.clone(), "shop/orders/1", key);
         let gives = |file: &[u8], secret: &[u8]| {
             fs::write(directory.path().join("encryption-key"), file).unwrap();

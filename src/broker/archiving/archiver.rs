@@ -18,13 +18,13 @@ use tokio::{
 
 use super::{
     Archiving, ArchivingError,
+    archive_client::{ArchiveClient, with_advice},
+    archive_progress::{ArchiveProgress, PART_BYTES, follows_part, last_time, note_astray, unless_damaged},
     astray::{Astray, AstrayShards},
     backlog::Backlogs,
     base,
-    contact::{Contact, with_advice},
     figures::{ArchiveFigures, LAG_BOUNDS},
     gap::note_during,
-    place::{PART_BYTES, Place, follows_part, last_time, note_astray, unless_damaged},
     prune::clear_away,
     prunes::Prunes,
 };
@@ -41,8 +41,8 @@ pub(crate) struct Archiver {
     /// The cluster's name.
     cluster: String,
     most_held_bytes: AtomicU64,
-    pub(super) contact: Contact,
-    places: Mutex<HashMap<u32, Place>>,
+    pub(super) contact: ArchiveClient,
+    places: Mutex<HashMap<u32, ArchiveProgress>>,
     /// Separate from `places`, which a step overwrites with its own copy. Lock `places` first if both are needed.
     backlogs: Mutex<Backlogs>,
     /// When each group's log last had a turn that was not skipped for a pause.
@@ -73,7 +73,7 @@ impl Archiver {
         Self {
             cluster,
             most_held_bytes: AtomicU64::new(most_held_bytes),
-            contact: Contact::new(archive, most_bytes_a_second),
+            contact: ArchiveClient::new(archive, most_bytes_a_second),
             places: Mutex::default(),
             backlogs: Mutex::default(),
             served_at: Mutex::default(),
@@ -109,7 +109,7 @@ impl Archiver {
         let next = |group: &u32| places.get(group).map_or(0, |place| place.next);
         let seen = backlogs.all_led().filter_map(|(group, backlog)| backlog.since(next(group)));
         // Entries that lack a base cannot be restored, so they do not count as archived.
-        let owed = places.values().filter_map(Place::owed).map(|owed| owed.since);
+        let owed = places.values().filter_map(ArchiveProgress::owed).map(|owed| owed.since);
         seen.chain(places.values().filter_map(|place| place.waits_since)).chain(owed).min()
     }
 
@@ -130,7 +130,7 @@ impl Archiver {
         self.changes.subscribe()
     }
 
-    pub(super) fn places(&self) -> MutexGuard<'_, HashMap<u32, Place>> {
+    pub(super) fn places(&self) -> MutexGuard<'_, HashMap<u32, ArchiveProgress>> {
         locked(&self.places)
     }
 
@@ -224,13 +224,13 @@ impl Archiver {
     /// Whether `group` has so much traffic that it should be polled more often. False during a pause: it would run
     /// first afterwards and, if it is the failing group, start the next pause before the others get a turn.
     pub(crate) fn is_busy(&self, group: u32) -> bool {
-        !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::is_busy)
+        !self.contact.is_pausing() && self.places().get(&group).is_some_and(ArchiveProgress::is_busy)
     }
 
     /// Updates `archived_until` after a round over all the `led` groups.
     pub(crate) fn looked_at(&self, led: &[u32]) {
         let places = self.places();
-        let until_of = |place: &Place| place.owed().map_or(place.until, |owed| owed.until);
+        let until_of = |place: &ArchiveProgress| place.owed().map_or(place.until, |owed| owed.until);
         let until = led.iter().map(|group| places.get(group).map(until_of)).collect::<Option<Vec<u64>>>();
         drop(places);
         // If a group's progress is still being determined, keep the previous value.
@@ -324,15 +324,15 @@ impl Archiver {
         Ok(reached)
     }
 
-    fn keep(&self, group: u32, place: &Place) {
+    fn keep(&self, group: u32, place: &ArchiveProgress) {
         self.places().insert(group, place.clone());
         self.changes.send_modify(|count| *count += 1);
     }
 
     /// Finds the end of a group's archive.
-    async fn find<M: Machine>(&self, group: &Group<M>, term: u64) -> Result<Place, ArchivingError> {
+    async fn find<M: Machine>(&self, group: &Group<M>, term: u64) -> Result<ArchiveProgress, ArchivingError> {
         let archive = self.archive().await?;
-        let place = Place::find(&archive, group, term).await?;
+        let place = ArchiveProgress::find(&archive, group, term).await?;
         // The previous leader may have been killed while it wrote a base.
         let (id, now) = (group.id(), group.time());
         task::spawn(async move {
@@ -351,7 +351,7 @@ impl Archiver {
         &self,
         group: &Group<M>,
         found: Committed,
-        place: &mut Place,
+        place: &mut ArchiveProgress,
     ) -> Result<(), ArchivingError> {
         let (id, archive) = (group.id(), self.archive().await?);
         // Terms never go back within one history, and nobody could read a part in which they do.
@@ -406,7 +406,11 @@ impl Archiver {
     /// The next entries are gone from this node, so this writes a base and continues the log after it. If the log could
     /// not wait for the last base, it continues at once, and the base is owed:
     /// docs/decisions/0057-a-log-that-cannot-wait-for-its-base.md.
-    async fn over_the_gap<M: Machine>(&self, group: &Group<M>, mut place: Place) -> Result<Place, ArchivingError> {
+    async fn over_the_gap<M: Machine>(
+        &self,
+        group: &Group<M>,
+        mut place: ArchiveProgress,
+    ) -> Result<ArchiveProgress, ArchivingError> {
         // If nothing was archived yet, there is no gap.
         let gap = place.has_begun().then_some(Gap { from: place.next, complete_until: place.until });
         let behind = base::Behind { log_from: None, gap, earlier_gap_at: place.gap_at, in_place_of: None };
@@ -447,13 +451,13 @@ impl Archiver {
 
     /// Whether a base of `group` is owed, or is due because enough log was archived since the last one.
     pub(crate) fn wants_base(&self, group: u32) -> bool {
-        !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::wants_base)
+        !self.contact.is_pausing() && self.places().get(&group).is_some_and(ArchiveProgress::wants_base)
     }
 
     /// Makes a base of a group while its log goes on.
     pub(crate) async fn renew_base<M: Machine>(&self, group: &Group<M>) {
         let term = group.leadership().borrow().term;
-        let is_owed = self.places().get(&group.id()).and_then(Place::owed).is_some();
+        let is_owed = self.places().get(&group.id()).and_then(ArchiveProgress::owed).is_some();
         let turns = if is_owed { &self.gaps } else { &self.renewals };
         let Ok(_turn) = base::turn(turns, group, term).await else { return };
         // Check only now: after a gap, a base may have been written meanwhile, and the log continues after it.

@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{ArchivingError, contact::Contact};
+use super::{ArchivingError, archive_client::ArchiveClient};
 
 /// Bytes of a part.
 const PART_BYTES: usize = 2 << 20;
@@ -57,7 +57,7 @@ pub(super) async fn turn<'a, M: Machine>(
 /// base and the digest of its state. Aborts if leadership is lost: the next leader continues the log, possibly without
 /// a gap, and without a part that starts after this base.
 pub(super) async fn write<M: Machine>(
-    contact: &Contact,
+    contact: &ArchiveClient,
     (group, term): (&Group<M>, u64),
     behind: Behind,
     progress: impl Fn(u64),
@@ -85,7 +85,7 @@ pub(super) async fn write<M: Machine>(
 }
 
 async fn write_parts<M: Machine>(
-    (contact, archive): (&Contact, &Archive),
+    (contact, archive): (&ArchiveClient, &Archive),
     (group, leading): (&Group<M>, u64),
     (state, id): (&mut State, &str),
     behind: Behind,
@@ -163,7 +163,7 @@ async fn write_parts<M: Machine>(
 /// Writes a stand-in for a gap's base, for a group that this node leads in `term`. The log continues after the current
 /// commit index.
 pub(super) async fn stand_in<M: Machine>(
-    contact: &Contact,
+    contact: &ArchiveClient,
     (group, term): (&Group<M>, u64),
     gap: Gap,
 ) -> Result<Base, ArchivingError> {
@@ -268,7 +268,7 @@ fn leads<M: Machine>(group: &Group<M>, term: u64) -> Result<(), ArchivingError> 
 }
 
 /// Writes an object of `bytes` bytes, with retries. If a reply was lost, the object may already exist.
-pub(super) async fn patiently<F>(contact: &Contact, bytes: u64, put: impl Fn() -> F) -> Result<Put, ArchiveError>
+pub(super) async fn patiently<F>(contact: &ArchiveClient, bytes: u64, put: impl Fn() -> F) -> Result<Put, ArchiveError>
 where
     F: Future<Output = Result<Put, ArchiveError>>,
 {

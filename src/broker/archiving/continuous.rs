@@ -204,7 +204,7 @@ mod tests {
         sync::atomic::{AtomicU32, Ordering},
     };
 
-    use ferrymq_archive::{Archive, Destination, Place};
+    use ferrymq_archive::{Archive, ArchiveLocation, Destination};
     use ferrymq_replication::Group;
     use ferrymq_testkit::SimulatedDisk;
 
@@ -220,7 +220,7 @@ mod tests {
     #[tokio::test]
     async fn shards_whose_archive_cannot_be_read_keep_no_other_one_from_its_turn() {
         let directory = tempfile::TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         for id in [1, 2] {
             let stray = directory.path().join(archive.name_of_log(id, 0)).with_file_name("stray");

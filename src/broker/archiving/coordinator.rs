@@ -428,7 +428,7 @@ fn view_of(backup: &Backup) -> BackupView {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Base, Destination, Place};
+    use ferrymq_archive::{ArchiveLocation, Base, Destination};
     use ferrymq_journal::ReadError;
     use ferrymq_testkit::SimulatedDisk;
 
@@ -444,7 +444,7 @@ mod tests {
     };
 
     async fn node_that_archives_to(directory: &tempfile::TempDir) -> Arc<Parts> {
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let archiving = Some(Archiving {
             archive: ArchiveOpener::new(move || Ok(archive.clone())),
@@ -524,7 +524,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn that_a_base_is_gone_is_seen_also_after_a_moment_without_the_archive() {
         let directory = tempfile::TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
         let shards =
@@ -543,7 +543,7 @@ mod tests {
     #[tokio::test]
     async fn no_backup_counts_on_a_base_that_another_broker_is_about_to_remove() {
         let directory = tempfile::TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
         let shards =

@@ -1,7 +1,7 @@
 //! What tests put into an archive.
 
 use bytes::Bytes;
-use ferrymq_archive::{Archive, Base, ClusterRecord, Destination, Entry, LogPart, Place};
+use ferrymq_archive::{Archive, ArchiveLocation, Base, ClusterRecord, Destination, Entry, LogPart};
 use ferrymq_catalogue::{Command, NodeRecord};
 use tempfile::TempDir;
 
@@ -9,7 +9,7 @@ use crate::metadata::{CATALOGUE_GROUP, CatalogueMachine};
 
 /// The folder `shop/orders/1` in this directory.
 pub(super) fn archive_in(directory: &TempDir) -> Archive {
-    let place = Place::Directory { path: directory.path().to_owned() };
+    let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
     Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None)
 }
 

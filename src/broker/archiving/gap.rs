@@ -6,11 +6,16 @@ use std::pin::pin;
 use ferrymq_archive::GapNote;
 use tokio::time::sleep;
 
-use super::{base::PAUSE, contact::Contact};
+use super::{archive_client::ArchiveClient, base::PAUSE};
 
 /// Notes a gap and waits for its `base`. Retries the note meanwhile, because the archive is usually unreachable when a
 /// gap starts. The base proceeds without the note, and only the base reports the archive's health.
-pub(super) async fn note_during<T>(contact: &Contact, group: u32, note: GapNote, base: impl Future<Output = T>) -> T {
+pub(super) async fn note_during<T>(
+    contact: &ArchiveClient,
+    group: u32,
+    note: GapNote,
+    base: impl Future<Output = T>,
+) -> T {
     // Always try once first, because the base may fail every time before the note is written.
     if try_to_note(contact, group, note).await {
         return base.await;
@@ -33,7 +38,7 @@ pub(super) async fn note_during<T>(contact: &Contact, group: u32, note: GapNote,
 }
 
 /// Returns whether the note was stored. It bypasses the rate limit, because lack of bandwidth may have caused the gap.
-async fn try_to_note(contact: &Contact, group: u32, note: GapNote) -> bool {
+async fn try_to_note(contact: &ArchiveClient, group: u32, note: GapNote) -> bool {
     let Ok(archive) = contact.archive().await else { return false };
     let put = archive.note_gap(group, &note).await;
     if let Err(error) = &put {

@@ -12,10 +12,10 @@
 //! |---|---|
 //! | `backups.rs` | [`Backups`]: the state that archiving, backups and restores share |
 //! | `archiver.rs` | [`Archiver`]: uploads the next part of each group's log, and a base (snapshot) if one is needed |
-//! | `place.rs` | the archiving progress of a group's log, and the entries that remain |
+//! | `archive_progress.rs` | the archiving progress of a group's log, and the entries that remain |
 //! | `backlog.rs` | the age of the unarchived entries |
 //! | `astray.rs` | detects shards whose archive has diverged: it has entries that this cluster lacks |
-//! | `contact.rs` | the archive client: tracks failures, and paces retries |
+//! | `archive_client.rs` | the archive client: tracks failures, and paces retries |
 //! | `base.rs` | writes a base, or finds a substitute for it |
 //! | `gap.rs` | marks a log gap in the archive while the base that closes it is written |
 //! | `job.rs`, `cut.rs` | the task that backs up one shard; the base and the cut that it produces |
@@ -50,12 +50,13 @@
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.
 
+mod archive_client;
+mod archive_progress;
 mod archiver;
 mod astray;
 mod backlog;
 mod backups;
 mod base;
-mod contact;
 mod continuous;
 mod coordinator;
 mod cut;
@@ -65,7 +66,6 @@ mod fixture;
 mod gap;
 mod job;
 pub(crate) mod noted;
-mod place;
 mod prune;
 mod prunes;
 mod pruning;

@@ -99,7 +99,7 @@ async fn prune_to_the_end(archiver: Arc<Archiver>, note: Arc<Note>, archive: Arc
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use ferrymq_archive::{Destination, Place};
+    use ferrymq_archive::{ArchiveLocation, Destination};
     use ferrymq_testkit::SimulatedDisk;
     use tempfile::TempDir;
     use tokio::time::timeout;
@@ -112,7 +112,7 @@ mod tests {
     };
 
     fn archiving_to(directory: &TempDir) -> (Archive, Archiving) {
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let opened = archive.clone();
         let archiving = Archiving {

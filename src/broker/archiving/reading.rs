@@ -55,7 +55,7 @@ where
 mod tests {
     use std::{cell::RefCell, future::ready, os::unix::fs::symlink};
 
-    use ferrymq_archive::{Archive, Destination, Place};
+    use ferrymq_archive::{Archive, ArchiveLocation, Destination};
     use tempfile::TempDir;
 
     use super::*;
@@ -63,7 +63,7 @@ mod tests {
     #[tokio::test]
     async fn a_read_that_fails_is_tried_again_for_a_while_and_one_of_what_is_missing_is_not() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
         // A link to itself cannot be read, and is not missing.
         let file = directory.path().join(archive.name_of_cluster());

@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 
-use super::{place::PART_BYTES, read_to_restore, reading::unless_lost};
+use super::{archive_progress::PART_BYTES, read_to_restore, reading::unless_lost};
 
 /// Parts that are read ahead.
 const AHEAD: usize = 4;

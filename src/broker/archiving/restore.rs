@@ -394,7 +394,7 @@ fn committed(part: LogPart, kept: &impl Fn(Bytes) -> Bytes) -> Committed {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Destination, Place};
+    use ferrymq_archive::{ArchiveLocation, Destination};
     use ferrymq_catalogue::Upto;
     use ferrymq_testkit::SimulatedDisk;
     use tempfile::TempDir;
@@ -410,7 +410,7 @@ mod tests {
         let (other, shard) = (node.replicas.get(queue.shard).unwrap().group.clone(), queue.shard + 1);
         node.lifecycle.open_replica(shard, None).await.unwrap();
         let replica = node.replicas.get(shard).unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
         let entries = [0, 1, 1].map(|term| Entry { term, time: 0, command: None }).to_vec();
         archive.put_log(LogPart { group: shard, first: 0, term_before: 0, entries }).await.unwrap();

@@ -11,7 +11,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOpt
 use tokio::time::timeout;
 
 use crate::{
-    Place,
+    ArchiveLocation,
     directory::Directory,
     sealed::MOST_BYTES,
     store::{REQUEST_WITHIN, store_of},
@@ -35,7 +35,7 @@ const MOST_SENTENCE_BYTES: usize = 1 << 10;
 /// anything whose name or folder starts with a dot. An archive never creates such names.
 #[derive(Debug, Clone)]
 pub struct Destination {
-    place: Arc<Place>,
+    place: Arc<ArchiveLocation>,
     store: Arc<dyn ObjectStore>,
     /// A second client for the same store, to write and read objects. Its requests have no timeout, because the library
     /// uses one for all sizes: see [`Self::time_for`].
@@ -94,7 +94,7 @@ impl Destination {
     /// # Errors
     ///
     /// The location is invalid, or the directory does not exist.
-    pub fn open(place: Place) -> Result<Self, DestinationError> {
+    pub fn open(place: ArchiveLocation) -> Result<Self, DestinationError> {
         let invalid = |error: object_store::Error| DestinationError {
             action: "open the archive".to_owned(),
             place: place.to_string(),
@@ -104,8 +104,8 @@ impl Destination {
         let store = store_of(&place, Some(REQUEST_WITHIN)).map_err(invalid)?;
         let transfers = store_of(&place, None).map_err(invalid)?;
         let directory = match &place {
-            Place::Directory { path } => Some(Directory::at(path).map_err(invalid)?),
-            Place::S3 { .. } | Place::Gcs { .. } | Place::Azure { .. } => None,
+            ArchiveLocation::Directory { path } => Some(Directory::at(path).map_err(invalid)?),
+            ArchiveLocation::S3 { .. } | ArchiveLocation::Gcs { .. } | ArchiveLocation::Azure { .. } => None,
         };
         Ok(Self {
             turns: Turns::at(&place),
@@ -122,7 +122,7 @@ impl Destination {
     #[cfg(feature = "simulation")]
     #[must_use]
     pub fn in_memory() -> (Self, Arc<crate::Hindrances>) {
-        let (place, hindrances) = (Place::Directory { path: "memory".into() }, Arc::default());
+        let (place, hindrances) = (ArchiveLocation::Directory { path: "memory".into() }, Arc::default());
         let store: Arc<dyn ObjectStore> = Arc::new(object_store::memory::InMemory::new());
         (
             Self {
@@ -139,7 +139,7 @@ impl Destination {
 
     /// Returns its location.
     #[must_use]
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &ArchiveLocation {
         &self.place
     }
 
@@ -409,7 +409,7 @@ mod tests {
     #[tokio::test]
     async fn no_object_is_said_to_be_there_for_a_conflict_alone() {
         let directory = TempDir::new().unwrap();
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let in_the_way = directory.path().join("part");
         std::fs::create_dir(&in_the_way).unwrap();
         let put = || destination.put_new("part", Bytes::from_static(b"content"));
@@ -422,7 +422,8 @@ mod tests {
     #[tokio::test]
     async fn no_file_is_said_to_be_there_while_its_folder_is_not_synced() {
         let directory = TempDir::new().unwrap();
-        let mut destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let mut destination =
+            Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         std::fs::write(directory.path().join("part"), "content").unwrap();
         // This one can be opened, and not synced.
         destination.directory = Some(Directory::at(std::path::Path::new("/proc")).unwrap());
@@ -464,7 +465,8 @@ mod tests {
         let has_a_thread = runtime.block_on(async {
             for number in 0..2 * THREADS {
                 // Anew, as after each failure.
-                let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+                let destination =
+                    Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
                 // Past the check, which would refuse it.
                 let store = destination.store.clone();
                 let read = async move { store.get(&Path::from("hangs")).await.map(drop) };

@@ -233,7 +233,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{Destination, Place, Trouble};
+    use crate::{ArchiveLocation, Destination, Trouble};
 
     /// An archive whose `a/link` leads to a folder with the file `data`, and that folder.
     fn linked() -> (TempDir, TempDir) {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     fn destination_in(path: &Path) -> Destination {
-        Destination::open(Place::Directory { path: path.to_owned() }).unwrap()
+        Destination::open(ArchiveLocation::Directory { path: path.to_owned() }).unwrap()
     }
 
     #[tokio::test]

@@ -23,7 +23,7 @@
 //! | `store.rs` | configures the object store library for each kind of location |
 //! | `directory.rs` | refuses to follow symbolic links below the root directory |
 //! | `turns.rs` | limits concurrent calls to a directory, so that a hung one blocks few threads |
-//! | `place.rs` | [`Place`]: the location of an archive: an object store or a directory |
+//! | `location.rs` | [`ArchiveLocation`]: the location of an archive: an object store or a directory |
 //! | `hindrances.rs` | fault injection for `cargo xtask simulate`: an unavailable destination, or slow bases |
 //! | `fuzz.rs` | fuzzes archive objects, for `cargo xtask fuzz` |
 //!
@@ -42,8 +42,8 @@ pub mod fuzz;
 #[cfg(feature = "simulation")]
 mod hindrances;
 mod key;
+mod location;
 mod log_part;
-mod place;
 mod sealed;
 mod sealer;
 mod store;
@@ -57,8 +57,8 @@ pub use digest::StateDigest;
 #[cfg(feature = "simulation")]
 pub use hindrances::Hindrances;
 pub use key::{Key, KeyError};
+pub use location::{ArchiveLocation, Secret};
 pub use log_part::{Entry, LogPart};
-pub use place::{Place, Secret};
 pub use sealed::{MOST_BYTES, ObjectError, Problem};
 #[cfg(feature = "simulation")]
 pub use sealer::seal_here;

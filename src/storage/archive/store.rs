@@ -7,7 +7,7 @@ use object_store::{
     gcp::GoogleCloudStorageBuilder, local::LocalFileSystem, prefix::PrefixStore,
 };
 
-use crate::Place;
+use crate::ArchiveLocation;
 
 /// The timeout for connecting to a store.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -18,7 +18,10 @@ const RETRIES: usize = 3;
 
 /// Builds the client for `place`. `request_within` limits each request, including its upload and download. Without it,
 /// the caller must enforce a timeout.
-pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> object_store::Result<Arc<dyn ObjectStore>> {
+pub(crate) fn store_of(
+    place: &ArchiveLocation,
+    request_within: Option<Duration>,
+) -> object_store::Result<Arc<dyn ObjectStore>> {
     let retry = RetryConfig { max_retries: RETRIES, retry_timeout: REQUEST_WITHIN, ..RetryConfig::default() };
     let client = ClientOptions::new().with_connect_timeout(CONNECT_WITHIN);
     let client = match request_within {
@@ -32,8 +35,8 @@ pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> objec
     }
     match place {
         // Sync, so that an acknowledged write survives a power loss.
-        Place::Directory { path } => Ok(Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))),
-        Place::S3 { bucket, prefix, endpoint, region, credentials, authorities } => {
+        ArchiveLocation::Directory { path } => Ok(Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))),
+        ArchiveLocation::S3 { bucket, prefix, endpoint, region, credentials, authorities } => {
             for authority in Certificate::from_pem_bundle(authorities.as_deref().unwrap_or_default().as_bytes())? {
                 client = client.with_root_certificate(authority);
             }
@@ -57,7 +60,7 @@ pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> objec
             }
             Ok(below(builder.build()?, prefix))
         }
-        Place::Gcs { bucket, prefix, service_account } => {
+        ArchiveLocation::Gcs { bucket, prefix, service_account } => {
             let builder = match service_account {
                 Some(account) => GoogleCloudStorageBuilder::new().with_service_account_key(account.shown()),
                 None => GoogleCloudStorageBuilder::from_env(),
@@ -65,7 +68,7 @@ pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> objec
             let builder = builder.with_bucket_name(bucket).with_client_options(client).with_retry(retry);
             Ok(below(builder.build()?, prefix))
         }
-        Place::Azure { account, container, prefix, access_key } => {
+        ArchiveLocation::Azure { account, container, prefix, access_key } => {
             let builder = match access_key {
                 Some(key) => MicrosoftAzureBuilder::new().with_access_key(key.shown()),
                 None => MicrosoftAzureBuilder::from_env(),
@@ -101,7 +104,7 @@ mod tests {
     /// A destination that speaks S3, and where its requests arrive.
     async fn store() -> (Destination, TcpListener) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let place = Place::S3 {
+        let place = ArchiveLocation::S3 {
             bucket: "backups".to_owned(),
             prefix: "shop".to_owned(),
             endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),

@@ -21,7 +21,7 @@ use futures::{
 use object_store::{ObjectMeta, Result, path::Path as Name};
 use tokio::{sync::Semaphore, time::timeout};
 
-use crate::Place;
+use crate::ArchiveLocation;
 
 /// The maximum number of concurrent calls to one directory.
 const AT_A_TIME: usize = 16;
@@ -63,9 +63,9 @@ fn in_use<K: Ord, V>(all: &Mutex<BTreeMap<K, Weak<V>>>, key: K, new: impl FnOnce
 
 impl Turns {
     /// Returns the same limit each time `place` is opened, because it is reopened after every failure.
-    pub(crate) fn at(place: &Place) -> Self {
+    pub(crate) fn at(place: &ArchiveLocation) -> Self {
         static ALL: Mutex<BTreeMap<PathBuf, Weak<Shared>>> = Mutex::new(BTreeMap::new());
-        let Place::Directory { path } = place else { return Self::default() };
+        let ArchiveLocation::Directory { path } = place else { return Self::default() };
         Self(Some(in_use(&ALL, path.clone(), || Shared {
             turns: Arc::new(Semaphore::new(AT_A_TIME)),
             firsts: Mutex::default(),
@@ -134,8 +134,10 @@ mod tests {
     async fn a_list_may_take_long_and_is_given_up_once_it_does_not_get_on() {
         let slow = iter(0..4_u32).then(|_| sleep(PART_WITHIN / 2)).map(|()| Ok(Vec::new()));
         let parts: Parts = Box::pin(slow.chain(pending()));
-        let (mut objects, begun) =
-            (Turns::at(&Place::Directory { path: "hangs".into() }).list(Name::from("log"), parts), Instant::now());
+        let (mut objects, begun) = (
+            Turns::at(&ArchiveLocation::Directory { path: "hangs".into() }).list(Name::from("log"), parts),
+            Instant::now(),
+        );
         let error = timeout(PART_WITHIN * 4, objects.next()).await.unwrap().unwrap().unwrap_err();
         assert!(error.to_string().contains("no answer"), "{error}");
         assert!(begun.elapsed() >= PART_WITHIN * 3, "{:?}", begun.elapsed());
@@ -144,7 +146,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn calls_to_a_name_that_hangs_leave_turns_for_other_names() {
         // Anew for each call, as after each failure.
-        let turns = || Turns::at(&Place::Directory { path: "hangs in part".into() });
+        let turns = || Turns::at(&ArchiveLocation::Directory { path: "hangs in part".into() });
         let answers = |name: &str| timeout(PART_WITHIN, turns().call(Name::from(name), async { Ok(()) }));
         let mut hanging = Vec::new();
         for attempt in 0..2 * AT_A_TIME {

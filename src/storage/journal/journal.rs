@@ -19,7 +19,7 @@ use crate::{
     index, layout,
     recovery::{self, failed},
     segment::{self, Contents, ReadFault, SegmentFile, Visit, WriteError},
-    spares::Spares,
+    segment_pool::SegmentPool,
     state::{Entry, Segment, State, Status},
     statistics::{Counts, Statistics},
     turns::Turns,
@@ -71,7 +71,7 @@ pub(crate) struct Shared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) directory: PathBuf,
     pub(crate) options: Options,
-    pub(crate) spares: Spares,
+    pub(crate) spares: SegmentPool,
     pub(crate) counts: Counts,
     pub(crate) waits: Waits,
     state: Mutex<State>,
@@ -123,7 +123,7 @@ impl Journal {
         let recovered = recovery::recover(&*disk, directory, visit)?;
         let unusable = |source| failed("prepare spare segments in", directory, source);
         let spares =
-            Spares::new(disk.clone(), directory, options.segment_bytes, &recovered.spares).map_err(unusable)?;
+            SegmentPool::new(disk.clone(), directory, options.segment_bytes, &recovered.spares).map_err(unusable)?;
         let mut segments = recovered.segments;
         let (last, contents) = match segments.last() {
             Some((file, contents)) => (file.clone(), *contents),
@@ -537,7 +537,12 @@ pub(crate) fn lock(disk: &dyn Disk, directory: &Path) -> Result<DiskLock, OpenEr
     })
 }
 
-fn first_segment(disk: &dyn Disk, directory: &Path, spares: &Spares, options: &Options) -> io::Result<SegmentFile> {
+fn first_segment(
+    disk: &dyn Disk,
+    directory: &Path,
+    spares: &SegmentPool,
+    options: &Options,
+) -> io::Result<SegmentFile> {
     let spare = spares.make()?;
     let header = SegmentHeader::new(FIRST_SEGMENT, options.segment_bytes, 0);
     SegmentFile::make(disk, directory, &spare, header).map_err(|error| match error {

@@ -21,7 +21,7 @@
 //! | `state.rs` | the state that appends, reads and the writer share under one lock: positions, pending and live records |
 //! | `writer.rs` | the writer thread, which does the group commit |
 //! | `waits.rs` | [`DiskWait`]: the operation that the writer waits for, to detect a hung disk |
-//! | `spares.rs` | the segment pool: a thread that preallocates files and recycles dead segments |
+//! | `segment_pool.rs` | the segment pool: a thread that preallocates files and recycles dead segments |
 //! | `turns.rs` | [`Turns`]: runs the work of both threads step by step, for a simulation |
 //! | `recovery.rs` | crash recovery: truncates a torn tail, and refuses any other corruption |
 //! | `dead.rs` | [`FoundDead`]: the dead records found during recovery, counted by segment |
@@ -64,7 +64,7 @@ mod recovery;
 mod relocate;
 mod scan;
 mod segment;
-mod spares;
+mod segment_pool;
 mod state;
 mod statistics;
 mod system_disk;

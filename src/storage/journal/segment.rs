@@ -17,7 +17,7 @@ use crate::{
     layout,
     record::FRONT_BYTES,
     scan::{Found, Scan},
-    spares::Spare,
+    segment_pool::Spare,
 };
 
 /// The callback that receives every record when a journal is opened. An error aborts opening with

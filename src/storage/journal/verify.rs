@@ -182,7 +182,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{SystemDisk, format::SegmentHeader, spares::Spare};
+    use crate::{SystemDisk, format::SegmentHeader, segment_pool::Spare};
 
     #[test]
     fn a_segment_with_the_highest_number_is_looked_at_as_any_other() {

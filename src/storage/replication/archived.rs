@@ -11,7 +11,7 @@ use crate::{
     blocking::blocking,
     disk_reader::reading,
     group::Group,
-    log::{GroupLog, KeptEntry},
+    log::{GroupLog, LiveRecord},
     machine::Machine,
     seal::Checksum,
     types::{LogId, Payload, Snapshot},
@@ -65,7 +65,7 @@ impl Base {
     /// # Errors
     ///
     /// The disk failed.
-    pub async fn entries(&self, from: u64, limit: usize) -> io::Result<Vec<KeptEntry>> {
+    pub async fn entries(&self, from: u64, limit: usize) -> io::Result<Vec<LiveRecord>> {
         let (log, (_, upto)) = (self.log.clone(), self.last());
         reading(move || log.needed(from, upto, limit)).await
     }

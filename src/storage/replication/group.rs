@@ -1,11 +1,11 @@
 //! One replica of one shard: opening, proposing commands, and stopping. Its other operations are in `group/`.
 
 mod members;
+mod reconcile;
 mod requests;
 #[cfg(test)]
 mod tests;
 mod unanswered;
-mod upkeep;
 mod view;
 
 use std::{
@@ -30,7 +30,7 @@ pub use self::{
     members::ReconfigureError,
     view::{GroupView, Leadership},
 };
-use self::{unanswered::Unanswered, upkeep::Upkeep, view::leadership_of};
+use self::{reconcile::Upkeep, unanswered::Unanswered, view::leadership_of};
 use crate::{
     blocking::blocking,
     clock::{Clock, LatestTime},

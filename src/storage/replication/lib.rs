@@ -12,14 +12,14 @@
 //! |---|---|
 //! | `group.rs` | [`Group`]: one replica of one shard, and its API |
 //! | `group/view.rs`, `group/members.rs` | a replica's view of leader, voters and in-sync replicas; membership changes |
-//! | `group/requests.rs`, `group/upkeep.rs` | handles Raft requests from other replicas; triggers snapshots and purges the log |
+//! | `group/requests.rs`, `group/reconcile.rs` | handles Raft requests from other replicas; triggers snapshots and purges the log |
 //! | `group/unanswered.rs` | limits the unanswered heartbeats and votes that are passed to openraft |
 //! | `archived.rs`, `refill.rs` | exports entries and state to an archive; builds a new replica from an archive or another replica |
 //! | `left.rs` | recovers the remaining data of a group that has lost its quorum for good |
 //! | `machine.rs` | [`Machine`]: the replicated state machine; applies entries, saves and restores it |
 //! | `store.rs` | [`Store`]: the open journal with its records sorted by group, and its maintenance |
 //! | `cleaning.rs`, `rewriting.rs` | compaction: chooses old segments, and rewrites their live records |
-//! | `log.rs`, `log_index.rs`, `kept.rs` | a group's Raft log in the journal; its index; purged entries that are still live |
+//! | `log.rs`, `log_index.rs`, `live_entries.rs` | a group's Raft log in the journal; its index; purged entries that are still live |
 //! | `log/storage.rs`, `log/moving.rs` | openraft's log storage; moves entries during compaction |
 //! | `log/marks.rs`, `log/reading.rs` | the vote and the purge markers; reads entries that compaction may move meanwhile |
 //! | `log/scrub.rs` | [`Scrub`]: reads entries only to detect corruption |
@@ -55,8 +55,8 @@ mod election;
 pub mod fuzz;
 mod group;
 mod incoming;
-mod kept;
 mod left;
+mod live_entries;
 mod log;
 mod log_index;
 mod machine;

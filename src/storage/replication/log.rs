@@ -45,7 +45,7 @@ use crate::{
 const LET_GO_AT_A_TIME: usize = 4096;
 
 /// The index and record of a needed entry, as it is sent to another replica or rewritten.
-pub(crate) type KeptEntry = (u64, Bytes);
+pub(crate) type LiveRecord = (u64, Bytes);
 
 /// The log's queries to the state machine about entries.
 pub(crate) trait Needs: Send + Sync {
@@ -301,16 +301,16 @@ impl GroupLog {
     }
 
     /// Stores rewritten live entries. Returns once they are durable.
-    pub(crate) async fn keep(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
+    pub(crate) async fn keep(&self, entries: Vec<LiveRecord>) -> io::Result<()> {
         self.keep_holding(entries, None).await
     }
 
     /// Like `keep`, for entries that arrived with a snapshot and may be resent: see [`GroupLog::until_sent_are_kept`].
-    pub(crate) async fn keep_sent(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
+    pub(crate) async fn keep_sent(&self, entries: Vec<LiveRecord>) -> io::Result<()> {
         self.keep_holding(entries, Some(self.keeping.subscribe())).await
     }
 
-    async fn keep_holding(&self, entries: Vec<KeptEntry>, waiting: Option<watch::Receiver<()>>) -> io::Result<()> {
+    async fn keep_holding(&self, entries: Vec<LiveRecord>, waiting: Option<watch::Receiver<()>>) -> io::Result<()> {
         if entries.is_empty() {
             return Ok(());
         }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::{
     codec,
-    kept::KeptEntries,
+    live_entries::LiveEntries,
     types::{Entry, LogId, Payload, Vote, log_id},
 };
 
@@ -97,9 +97,9 @@ pub(crate) struct LogIndex {
     /// The applied index at each recent upkeep, oldest first.
     applied_lately: VecDeque<u64>,
     /// Entries that the log has purged, and that the machine needs.
-    kept: KeptEntries,
+    kept: LiveEntries,
     /// The live entries of a forgotten log, until they are released in the journal: see [`Self::release_forgotten`].
-    once_kept: Vec<KeptEntries>,
+    once_kept: Vec<LiveEntries>,
     purged: Option<LogId>,
     /// Recovery's guess at the last purged entry, if the purge mark was lost. The next mark clears it.
     guessed: Option<LogId>,
@@ -119,7 +119,7 @@ pub(crate) struct LogIndex {
 impl LogIndex {
     /// Creates an empty index that pages its table of live entries out to `pages`.
     pub(crate) fn new(pages: Arc<dyn PageStore>) -> Self {
-        Self { kept: KeptEntries::new(pages), ..Self::default() }
+        Self { kept: LiveEntries::new(pages), ..Self::default() }
     }
 
     /// Replays a recovered record. Returns the positions of the records that it makes dead.

@@ -19,7 +19,7 @@ use crate::{
     codec,
     disk_reader::reading,
     election::VOTE_TIMEOUT,
-    log::{GroupLog, KeptEntry},
+    log::{GroupLog, LiveRecord},
     log_index,
     outgoing::Outgoing,
     state::Saved,
@@ -218,7 +218,7 @@ impl Connection {
 
 /// Returns the entries after `have` for the next snapshot chunk, and whether the chunk is full. Every chunk but the
 /// last is full: a replica in its last segment accepts only a partial one.
-async fn next_piece(log: &GroupLog, mut have: u64, upto: u64) -> io::Result<(Vec<KeptEntry>, bool)> {
+async fn next_piece(log: &GroupLog, mut have: u64, upto: u64) -> io::Result<(Vec<LiveRecord>, bool)> {
     let (mut entries, mut bytes) = (Vec::new(), 0);
     // Entries that are freed between lookup and read leave room for others.
     while bytes < CHUNK {
@@ -239,7 +239,7 @@ pub(crate) fn time_for(bytes: usize) -> Duration {
     CHUNK_TIMEOUT * u32::try_from(bytes.div_ceil(CHUNK)).unwrap_or(u32::MAX).max(1)
 }
 
-fn put_entries(out: &mut BytesMut, entries: &[KeptEntry]) {
+fn put_entries(out: &mut BytesMut, entries: &[LiveRecord]) {
     for (index, record) in entries {
         out.write_u64(*index);
         out.write_bytes(record);
@@ -388,7 +388,7 @@ mod tests {
         for index in 1..=4 {
             log.keep(vec![(index, Bytes::from(vec![0; CHUNK / 8 * 5]))]).await.unwrap();
         }
-        let indexes = |(entries, is_full): (Vec<KeptEntry>, bool)| {
+        let indexes = |(entries, is_full): (Vec<LiveRecord>, bool)| {
             (entries.into_iter().map(|(index, _)| index).collect::<Vec<_>>(), is_full)
         };
         // The reader does one thing after the other: it looks the entries up once it is free, and not before the first poll has ended.

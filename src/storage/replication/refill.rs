@@ -15,7 +15,7 @@ use openraft::{
 use crate::{
     archived::{Committed, LogEntry},
     group::Group,
-    log::KeptEntry,
+    log::LiveRecord,
     machine::Machine,
     types::{
         Command, Entry, LogId, Membership, NodeId, Payload, SnapshotMeta, StoredMembership, Types, Vote, log_id, vote,
@@ -77,7 +77,7 @@ impl<M: Machine> Group<M> {
     /// # Errors
     ///
     /// [`RefillError`].
-    pub async fn base_entries(&self, entries: Vec<KeptEntry>) -> Result<(), RefillError> {
+    pub async fn base_entries(&self, entries: Vec<LiveRecord>) -> Result<(), RefillError> {
         self.keep_incoming(entries).await.map_err(|reason| self.refill_error(reason))
     }
 

@@ -10,7 +10,7 @@ use crate::{
     cleaning::Again,
     codec,
     group::Group,
-    log::{GroupLog, KeptEntry},
+    log::{GroupLog, LiveRecord},
     machine::Machine,
 };
 
@@ -51,7 +51,7 @@ impl<M: Machine> Group<M> {
                 let record = codec::with_command(index, record, |command| log.compact(index, command));
                 Ok((index, record.map_err(io::Error::other)?))
             });
-            Ok((compacted.collect::<io::Result<Vec<KeptEntry>>>()?, read, next))
+            Ok((compacted.collect::<io::Result<Vec<LiveRecord>>>()?, read, next))
         });
         let (entries, read, next) = compacted.await?;
         let these = Again { read, written: bytes_in_journal(&entries) };
@@ -96,7 +96,7 @@ impl GroupLog {
 
     /// Returns a batch of the kept entries from index `from` that are in segments before `segment`, and the index to
     /// resume from if there may be more. Blocks on disk reads.
-    fn kept_before(&self, segment: u64, from: u64) -> io::Result<(Vec<KeptEntry>, Option<u64>)> {
+    fn kept_before(&self, segment: u64, from: u64) -> io::Result<(Vec<LiveRecord>, Option<u64>)> {
         let (places, next) = {
             let index = self.index();
             let Some((first, last)) = index.kept_before(segment) else { return Ok((Vec::new(), None)) };
@@ -107,7 +107,7 @@ impl GroupLog {
 }
 
 /// Returns the size of the records of `entries`, including headers.
-fn bytes_in_journal(entries: &[KeptEntry]) -> u64 {
+fn bytes_in_journal(entries: &[LiveRecord]) -> u64 {
     entries.iter().map(|(_, record)| record_bytes(u32::try_from(record.len()).unwrap_or(u32::MAX))).sum()
 }
 

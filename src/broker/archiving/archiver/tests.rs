@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferrymq_archive::{Archive, Destination, Place, Secret};
+use ferrymq_archive::{Archive, ArchiveLocation, Destination, Secret};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -41,7 +41,7 @@ async fn serve(listener: TcpListener, writes_over: bool) {
 
 async fn at_store(writes_over: bool) -> Archive {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let place = Place::S3 {
+    let place = ArchiveLocation::S3 {
         bucket: "backups".into(),
         prefix: String::new(),
         endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),

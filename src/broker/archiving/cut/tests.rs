@@ -19,7 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_archive::{Archive, Backup, Destination, Entry, LogPart, Place, Put};
+use ferrymq_archive::{Archive, ArchiveLocation, Backup, Destination, Entry, LogPart, Put};
 use ferrymq_catalogue::{ShardSource, Upto};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_replication::{
@@ -119,7 +119,7 @@ fn archive_in(directory: &TempDir) -> (Archive, Archiver) {
 fn archive_within(directory: &TempDir, most_bytes_a_second: Option<u64>) -> (Archive, Archiver) {
     let path = directory.path().join("archive");
     std::fs::create_dir(&path).unwrap();
-    let archive = Archive::new(Destination::open(Place::Directory { path }).unwrap(), "shop/orders/1", None);
+    let archive = Archive::new(Destination::open(ArchiveLocation::Directory { path }).unwrap(), "shop/orders/1", None);
     let opened = archive.clone();
     let archiver = Archiver::new(Archiving {
         archive: ArchiveOpener::new(move || Ok(opened.clone())),

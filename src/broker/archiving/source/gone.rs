@@ -90,7 +90,7 @@ async fn backed_up_since(archive: &Archive, time: u64) -> Result<BTreeSet<u32>, 
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Backup, Base, Destination, Entry, Key, LogPart, Place, ShardCut};
+    use ferrymq_archive::{ArchiveLocation, Backup, Base, Destination, Entry, Key, LogPart, ShardCut};
     use ferrymq_catalogue::Command;
     use tempfile::TempDir;
 
@@ -179,7 +179,7 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let begun = Command::ShardBegun { shard: 1 };
         let archive = with_later(&directory, &begun).await;
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let key = Key::new(b"a key of more than 16 bytes").unwrap();
         let unreadable = Archive::new(destination, "shop/orders/1", Some(key));
         unreadable.put_log(of_catalogue(3, 70, &begun)).await.unwrap();

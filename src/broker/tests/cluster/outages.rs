@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ferrymq_archive::{Archive, Destination, Place, Secret};
+use ferrymq_archive::{Archive, ArchiveLocation, Destination, Secret};
 use ferrymq_broker::RestoreTarget;
 
 use super::{
@@ -17,7 +17,7 @@ async fn what_waits_for_a_store_that_never_answers_is_let_go_of() {
     in_time(async {
         // Connections are made, and nothing comes.
         let store = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let place = Place::S3 {
+        let place = ArchiveLocation::S3 {
             bucket: "backups".into(),
             prefix: String::new(),
             endpoint: Some(format!("http://{}", store.local_addr().unwrap())),

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{Entry, Place};
+use crate::{ArchiveLocation, Entry};
 
 fn archive_in(directory: &Path, key: Option<Key>) -> Archive {
-    let place = Place::Directory { path: directory.to_owned() };
+    let place = ArchiveLocation::Directory { path: directory.to_owned() };
     Archive::new(Destination::open(place).unwrap(), "d1c5", key)
 }
 
@@ -162,7 +162,7 @@ async fn an_empty_folder_that_a_base_has_left_goes_but_none_that_is_written_to()
 
 #[test]
 fn a_directory_that_is_not_there_is_said() {
-    let place = Place::Directory { path: "/nowhere/at/all".into() };
+    let place = ArchiveLocation::Directory { path: "/nowhere/at/all".into() };
     let error = Destination::open(place).unwrap_err();
     assert_eq!(error.trouble, Trouble::Invalid);
     assert!(error.to_string().starts_with("cannot open the archive in /nowhere/at/all: "), "{error}");

@@ -18,7 +18,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_archive::{Archive, ArchiveError, ClusterRecord, Destination, Entry, LogPart, Place, Put, Secret, Trouble};
+use ferrymq_archive::{
+    Archive, ArchiveError, ArchiveLocation, ClusterRecord, Destination, Entry, LogPart, Put, Secret, Trouble,
+};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, copy_bidirectional};
 
@@ -151,7 +153,7 @@ async fn pass_on(mut client: tokio::net::TcpStream, server: SocketAddr, fault: O
 }
 
 fn archive_at(endpoint: &str, bucket: &str, secret: &str, authorities: Option<&str>) -> Archive {
-    let place = Place::S3 {
+    let place = ArchiveLocation::S3 {
         bucket: bucket.to_owned(),
         prefix: "shop".to_owned(),
         endpoint: Some(endpoint.to_owned()),

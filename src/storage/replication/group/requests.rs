@@ -13,7 +13,7 @@ use crate::{
     codec,
     election::VOTE_TIMEOUT,
     incoming::{self, Incoming},
-    log::KeptEntry,
+    log::LiveRecord,
     machine::Machine,
     network,
     snapshot::FULL_RETRY,
@@ -101,7 +101,7 @@ impl<M: Machine> Group<M> {
         match piece {
             network::SNAPSHOT_BEGINS => self.begin_incoming().await?,
             network::SNAPSHOT_ENTRIES => {
-                let mut entries: Vec<KeptEntry> = Vec::new();
+                let mut entries: Vec<LiveRecord> = Vec::new();
                 while !from.is_empty() {
                     entries.push((from.u64("index").map_err(text)?, from.bytes("entry").map_err(text)?));
                 }
@@ -159,7 +159,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Stores entries that the incoming snapshot needs.
-    pub(crate) async fn keep_incoming(&self, entries: Vec<KeptEntry>) -> Result<(), String> {
+    pub(crate) async fn keep_incoming(&self, entries: Vec<LiveRecord>) -> Result<(), String> {
         let last = entries.last().map_or(0, |(index, _)| *index);
         self.log.keep_sent(entries).await.map_err(|error| error.to_string())?;
         self.incoming().has_entries_to(last);

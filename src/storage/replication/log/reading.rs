@@ -6,7 +6,7 @@ use std::io;
 use bytes::Bytes;
 use ferrymq_journal::{Position, ReadError};
 
-use super::{GroupLog, KeptEntry};
+use super::{GroupLog, LiveRecord};
 use crate::{
     codec,
     types::{Entry, Payload},
@@ -71,7 +71,7 @@ impl GroupLog {
 
     /// Returns the entries from `from` to `upto` that the state machine needs, encoded for another replica: about
     /// `limit` bytes, but at least one entry if there is any. Blocks on disk reads.
-    pub(crate) fn needed(&self, mut from: u64, upto: u64, limit: usize) -> io::Result<Vec<KeptEntry>> {
+    pub(crate) fn needed(&self, mut from: u64, upto: u64, limit: usize) -> io::Result<Vec<LiveRecord>> {
         loop {
             let places = self.places_needed(from, upto, limit)?;
             let Some((last, _)) = places.last().copied() else { return Ok(Vec::new()) };
@@ -107,7 +107,7 @@ impl GroupLog {
     }
 
     /// Reads the records at `places`, skipping entries that have been freed since.
-    pub(crate) fn read_records(&self, places: Vec<(u64, Position)>) -> io::Result<Vec<KeptEntry>> {
+    pub(crate) fn read_records(&self, places: Vec<(u64, Position)>) -> io::Result<Vec<LiveRecord>> {
         let mut entries = Vec::with_capacity(places.len());
         for (entry, position) in places {
             // If an entry is gone, the command that freed it follows the snapshot in the log.

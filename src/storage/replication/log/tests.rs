@@ -109,7 +109,7 @@ async fn what_comes_in_and_is_not_waited_for_holds_no_segment() {
     let options = Options { segment_bytes: 4096, ..Options::default() };
     let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
     let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
-    let entries: Vec<KeptEntry> = vec![(1, Bytes::from_static(b"sent twice"))];
+    let entries: Vec<LiveRecord> = vec![(1, Bytes::from_static(b"sent twice"))];
     disk.hold_syncs();
     let given_up = log.keep(entries.clone()).now_or_never();
     disk.release_syncs();
@@ -184,7 +184,7 @@ async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_
     let options = Options { segment_bytes: 4096, ..Options::default() };
     let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
     let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
-    let entries: Vec<KeptEntry> = vec![(1, Bytes::from(vec![1; 1000])), (2, Bytes::from(vec![2; 1000]))];
+    let entries: Vec<LiveRecord> = vec![(1, Bytes::from(vec![1; 1000])), (2, Bytes::from(vec![2; 1000]))];
     log.keep(entries.clone()).await.unwrap();
     // As `needed` does it: where they lie is looked up first, and they are read then, without the lock.
     let places: Vec<(u64, Position)> = log.index().kept_from(0).collect();

@@ -13,7 +13,7 @@ use ferrymq_admin_api::{
     ArchiveConfiguration, ArchiveDestination, BackupRequest, BackupState, Client, Configuration, Formation, Listener,
     Member, NewUser, Protocol,
 };
-use ferrymq_archive::{Archive, Base, ClusterRecord, Destination, Entry, Gap, LogPart, Place};
+use ferrymq_archive::{Archive, ArchiveLocation, Base, ClusterRecord, Destination, Entry, Gap, LogPart};
 use ferrymq_cli::ctl::{self, Answer, CtlError};
 use ferrymq_server::{Running, start};
 use lapin::{
@@ -363,7 +363,7 @@ async fn what_is_damaged_missing_or_locked_is_named_and_nothing_of_it_is_restore
 #[tokio::test]
 async fn an_earlier_cluster_is_not_verified_in_the_place_of_one_whose_record_cannot_be_read() {
     let folder = tempfile::tempdir().unwrap();
-    let destination = Destination::open(Place::Directory { path: folder.path().to_owned() }).unwrap();
+    let destination = Destination::open(ArchiveLocation::Directory { path: folder.path().to_owned() }).unwrap();
     let all = Archive::new(destination, "", None);
     for (uid, began_at) in [("u1", 1), ("u2", 2)] {
         let archive = all.of(&format!("shop/orders/{uid}"));
@@ -390,7 +390,7 @@ async fn an_earlier_cluster_is_not_verified_in_the_place_of_one_whose_record_can
 #[tokio::test]
 async fn an_archive_is_not_whole_from_which_a_folder_is_gone_that_no_backup_has() {
     let archived = Archived::new();
-    let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+    let destination = Destination::open(ArchiveLocation::Directory { path: archived.path("archive") }).unwrap();
     let archive = Archive::new(destination, CLUSTER, None);
     let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
     archive.put_cluster(&record).await.unwrap();
@@ -422,7 +422,7 @@ async fn an_archive_is_not_whole_where_no_base_of_a_shard_has_the_log_that_was_w
         (vec![(9, 12, None), (19, 25, gap)], vec![10, 20], Some(21)),
     ] {
         let archived = Archived::new();
-        let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: archived.path("archive") }).unwrap();
         let archive = Archive::new(destination, CLUSTER, None);
         let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
         archive.put_cluster(&record).await.unwrap();
@@ -461,7 +461,7 @@ async fn an_archive_is_not_whole_where_no_base_of_a_shard_has_the_log_that_was_w
 #[tokio::test]
 async fn who_restores_a_namespace_is_told_to_name_the_cluster_in_it() {
     let archived = Archived::new();
-    let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+    let destination = Destination::open(ArchiveLocation::Directory { path: archived.path("archive") }).unwrap();
     let archive = Archive::new(destination, CLUSTER, None);
     let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
     archive.put_cluster(&record).await.unwrap();

@@ -1,7 +1,7 @@
 //! That there is a gap is told, though the base that ends it takes long.
 
 use super::*;
-use crate::archiving::{fixture::base_at, place};
+use crate::archiving::{archive_progress, fixture::base_at};
 
 pub(super) async fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
@@ -86,7 +86,7 @@ async fn the_log_goes_on_behind_the_base_of_a_gap_though_a_later_base_is_the_las
         archive.put_base(&Base { gap, ..base_at(49) }).await.unwrap();
         let behind = base::Behind { log_from: Some(50), ..Default::default() };
         base::write(&archiver.contact, led(&group), behind, |_| ()).await.unwrap();
-        let found = place::Place::find(&archive, &group, led(&group).1).await.unwrap();
+        let found = archive_progress::ArchiveProgress::find(&archive, &group, led(&group).1).await.unwrap();
         assert_eq!((found.next, found.term_before), (50, 1), "with log: {has_log}");
         group.stop().await;
     }

@@ -1,7 +1,7 @@
 //! More comes than may wait for the base that ends a gap.
 
 use super::{gaps::until, *};
-use crate::archiving::{fixture::base_at, place};
+use crate::archiving::{archive_progress, fixture::base_at};
 
 /// How long the log has waited when it is looked at: long enough for more.
 const WAITED: Duration = Duration::from_secs(2);
@@ -137,7 +137,7 @@ async fn a_new_leader_does_not_go_on_behind_a_log_whose_stand_in_it_has_not_seen
     let (group, archive, archiver, base) = with_a_base(&directory).await;
     let listed = archive.bases(7).await.unwrap();
     let stand_in = go_on_behind_a_gap(&archive, &group, &base).await;
-    let found = place::Place::find_behind(&archive, &group, led(&group).1, &listed).await;
+    let found = archive_progress::ArchiveProgress::find_behind(&archive, &group, led(&group).1, &listed).await;
     assert!(matches!(found, Err(ArchivingError::Overtaken(7))), "{found:?}");
     archiver.contact.note(found);
     assert_eq!(archiver.figures().failing, None);

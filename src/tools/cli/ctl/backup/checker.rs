@@ -181,7 +181,7 @@ fn lacking(joined: &Joined, gaps: &Gaps, listed: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Destination, Entry, Gap, Place};
+    use ferrymq_archive::{ArchiveLocation, Destination, Entry, Gap};
 
     use super::*;
 
@@ -189,7 +189,7 @@ mod tests {
     #[tokio::test]
     async fn parts_that_a_list_has_passed_over_are_read_and_only_those_that_are_not_there_are_missing() {
         let directory = tempfile::tempdir().unwrap();
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let archive = Archive::new(destination, "shop/orders/1", None);
         for first in [0, 2, 4, 6, 20, 22, 24, 28] {
             let entries = vec![Entry { term: 1, time: 1, command: None }; 2];

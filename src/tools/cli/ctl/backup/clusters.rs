@@ -150,12 +150,12 @@ fn is_of_object(error: &ArchiveError) -> bool {
 mod tests {
     use std::path::Path;
 
-    use ferrymq_archive::{Destination, LogPart, Place};
+    use ferrymq_archive::{ArchiveLocation, Destination, LogPart};
 
     use super::*;
 
     async fn archived(directory: &Path, clusters: &[(&str, u64)]) -> Archive {
-        let place = Place::Directory { path: directory.to_owned() };
+        let place = ArchiveLocation::Directory { path: directory.to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "", None);
         for (folder, began_at) in clusters {
             let of = archive.of(folder);

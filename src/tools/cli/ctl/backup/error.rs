@@ -15,7 +15,7 @@ pub enum BackupError {
         "--archive {given} is no place: {reason}; give a directory, s3://bucket/prefix, gs://bucket/prefix or \
          azure://account/container/prefix"
     )]
-    Place {
+    ArchiveLocation {
         /// The given value.
         given: String,
         /// What is wrong with it.

@@ -29,7 +29,7 @@ pub(in crate::ctl) fn configuration(arguments: &ArchiveArguments) -> Result<Arch
 
 fn destination(arguments: &ArchiveArguments) -> Result<ArchiveDestination, BackupError> {
     let given = &arguments.archive;
-    let wrong = |reason| BackupError::Place { given: given.clone(), reason };
+    let wrong = |reason| BackupError::ArchiveLocation { given: given.clone(), reason };
     let (endpoint, region) = (arguments.endpoint.clone(), arguments.region.clone());
     let split = given.split_once("://");
     if !matches!(split, Some(("s3", _))) {

@@ -87,7 +87,7 @@ fn begins(group: u32, bases: &[Base], first: Option<u64>, ends: u64) -> Reach {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Destination, Gap, GapNote, Place};
+    use ferrymq_archive::{ArchiveLocation, Destination, Gap, GapNote};
 
     use super::*;
 
@@ -122,7 +122,7 @@ mod tests {
     #[tokio::test]
     async fn a_gap_is_shown_before_its_base_is_finished_and_once_after_that() {
         let directory = tempfile::tempdir().unwrap();
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let archive = Archive::new(destination, "shop/orders/1", None);
         archive.put_base(&base(10, 10, 100)).await.unwrap();
         let gap = Gap { from: 11, complete_until: 150 };
@@ -136,7 +136,7 @@ mod tests {
     #[tokio::test]
     async fn a_gap_does_not_end_with_what_stands_in_for_its_base() {
         let directory = tempfile::tempdir().unwrap();
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let archive = Archive::new(destination, "shop/orders/1", None);
         archive.put_base(&base(10, 10, 100)).await.unwrap();
         archive.put_base(&Base::stand_in(1, (1, 20), Gap { from: 11, complete_until: 150 }, 200)).await.unwrap();

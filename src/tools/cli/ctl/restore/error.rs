@@ -34,7 +34,7 @@ pub enum RestoreError {
     },
     /// A file cannot be written there.
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    ArchiveLocation(#[from] PlaceError),
     /// The restoring broker did not start, or could not continue.
     #[error("the broker that restores {what}")]
     Broker {

@@ -24,7 +24,7 @@ const QUIET: Duration = Duration::from_secs(30);
 const KEY_STANDS: Duration = Duration::from_secs(30);
 
 /// This node's client for the archive.
-pub(super) struct Contact {
+pub(super) struct ArchiveClient {
     opener: ArchiveOpener,
     /// The upload limit, in bytes per second.
     rate: Option<u64>,
@@ -52,7 +52,7 @@ struct State {
     free_at: Instant,
 }
 
-impl Contact {
+impl ArchiveClient {
     pub(super) fn new(opener: ArchiveOpener, rate: Option<u64>) -> Self {
         let now = Instant::now();
         let state = State {
@@ -236,7 +236,7 @@ fn time_of(bytes: u64, rate: u64) -> Duration {
 mod tests {
     use std::sync::{Arc, mpsc};
 
-    use ferrymq_archive::{ClusterRecord, Destination, Key, Place};
+    use ferrymq_archive::{ArchiveLocation, ClusterRecord, Destination, Key};
     use tempfile::TempDir;
     use tokio::time::{advance, pause, resume};
 
@@ -270,15 +270,15 @@ mod tests {
     }
 
     /// One that reads its key from a secret, and that secret.
-    fn with_secret(directory: &TempDir) -> (Contact, Arc<Mutex<[u8; 32]>>) {
-        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+    fn with_secret(directory: &TempDir) -> (ArchiveClient, Arc<Mutex<[u8; 32]>>) {
+        let destination = Destination::open(ArchiveLocation::Directory { path: directory.path().to_owned() }).unwrap();
         let secret = Arc::new(Mutex::new([0_u8; 32]));
         let read = secret.clone();
         let opener = ArchiveOpener::new(move || {
             let key = Key::new(read.lock().unwrap().as_slice()).unwrap();
             Ok(Archive::new(destination.clone(), "shop/orders/1", Some(key)))
         });
-        (Contact::new(opener, None), secret)
+        (ArchiveClient::new(opener, None), secret)
     }
 
     #[tokio::test]
@@ -325,7 +325,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_base_has_what_logs_leave_of_the_bandwidth_and_no_more() {
-        let contact = Contact::new(ArchiveOpener::new(|| Err("there is none".to_owned())), Some(1000));
+        let contact = ArchiveClient::new(ArchiveOpener::new(|| Err("there is none".to_owned())), Some(1000));
         let begun = Instant::now();
         let log = async {
             for _ in 0..3 {
@@ -344,7 +344,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_failed_is_tried_again_soon_also_while_a_base_takes_all_of_the_bandwidth() {
-        let contact = Contact::new(ArchiveOpener::new(|| Err("there is none".to_owned())), Some(1));
+        let contact = ArchiveClient::new(ArchiveOpener::new(|| Err("there is none".to_owned())), Some(1));
         contact.have_spare_turn(1000).await;
         assert!(contact.note(contact.archive().await).is_none() && contact.is_pausing());
         sleep_until(Instant::now() + PAUSE).await;
@@ -353,7 +353,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn why_nothing_is_archived_is_logged_once_a_minute_though_each_time_it_is_another_object() {
-        let contact = Contact::new(ArchiveOpener::new(|| Err("there is none".to_owned())), None);
+        let contact = ArchiveClient::new(ArchiveOpener::new(|| Err("there is none".to_owned())), None);
         let mut told_at = Vec::new();
         for second in 0..=60 {
             contact.note::<()>(Err(ArchivingError::Open(format!("cannot write object {second}"))));

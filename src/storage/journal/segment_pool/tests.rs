@@ -70,7 +70,7 @@ impl Disk for SmallDisk {
 }
 
 /// Makes segments of as many, which die at once.
-fn use_up(spares: &Spares, count: usize) {
+fn use_up(spares: &SegmentPool, count: usize) {
     let segment = |number| {
         spares.turn(false).unwrap();
         let Spare { path, file } = spares.lock().ready.pop().unwrap();
@@ -84,7 +84,7 @@ fn use_up(spares: &Spares, count: usize) {
 #[test]
 fn as_many_are_kept_as_die_and_are_taken_together_for_as_long_as_that_is_so() {
     let directory = TempDir::new().unwrap();
-    let spares = Spares::new(Arc::new(SystemDisk), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(Arc::new(SystemDisk), directory.path(), BYTES, &[]).unwrap();
     // One more says where the journal begins.
     let files = || std::fs::read_dir(directory.path()).unwrap().count() - 1;
     use_up(&spares, 9);
@@ -106,7 +106,7 @@ fn as_many_are_kept_as_die_and_are_taken_together_for_as_long_as_that_is_so() {
 fn on_a_disk_that_is_short_of_space_few_are_kept() {
     let directory = TempDir::new().unwrap();
     let free = SystemDisk.free_bytes(directory.path()).unwrap();
-    let spares = Spares::new(Arc::new(SystemDisk), directory.path(), free, &[]).unwrap();
+    let spares = SegmentPool::new(Arc::new(SystemDisk), directory.path(), free, &[]).unwrap();
     spares.lock().kept = MOST_KEPT;
     for _ in 0..KEPT {
         assert!(spares.keeps_another());
@@ -120,7 +120,7 @@ fn on_a_disk_that_is_short_of_space_few_are_kept() {
 fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
     let directory = TempDir::new().unwrap();
     let disk = SmallDisk::new(BYTES);
-    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
     let Spare { path, file } = spares.make().unwrap();
     let seal = Seal::new(1, 0);
     let dead = SegmentFile { number: 1, path: path.clone(), file, capacity: BYTES, previous_end: 0, seal };
@@ -139,7 +139,7 @@ fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
 fn what_is_free_on_a_full_disk_is_not_taken_again_and_again_for_a_file_that_does_not_fit() {
     let directory = TempDir::new().unwrap();
     let disk = SmallDisk::new(BYTES - 1);
-    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
     for wanted in [false, true] {
         spares.lock().wanted = wanted;
         spares.turn(true).unwrap();
@@ -153,16 +153,16 @@ fn what_is_free_on_a_full_disk_is_not_taken_again_and_again_for_a_file_that_does
 }
 
 /// Spares on a disk that says that much is free, and has just refused one.
-fn over_quota(directory: &TempDir) -> (Arc<SmallDisk>, Spares) {
+fn over_quota(directory: &TempDir) -> (Arc<SmallDisk>, SegmentPool) {
     let disk = SmallDisk::new(100 * BYTES);
     disk.over_quota.store(true, Ordering::Relaxed);
-    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
     spares.turn(false).unwrap();
     (disk, spares)
 }
 
 /// Tries again for as long as it takes to end a pause.
-fn try_beyond_pause(spares: &Spares) {
+fn try_beyond_pause(spares: &SegmentPool) {
     for _ in 0..=PAUSE {
         spares.turn(true).unwrap();
     }
@@ -192,7 +192,7 @@ fn what_a_quota_leaves_is_seldom_taken_for_a_file_that_does_not_fit() {
 #[test]
 fn the_room_of_spares_that_were_given_up_is_left_to_the_writer_for_a_while() {
     let directory = TempDir::new().unwrap();
-    let spares = Spares::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
     use_up(&spares, 3);
     for needed in [1, 0] {
         spares.give_up(needed);
@@ -208,7 +208,7 @@ fn the_room_of_spares_that_were_given_up_is_left_to_the_writer_for_a_while() {
 #[test]
 fn a_writer_that_needs_a_segment_after_spares_were_given_up_gets_one_at_once() {
     let directory = TempDir::new().unwrap();
-    let spares = Spares::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
+    let spares = SegmentPool::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
     spares.give_up(0);
     spares.lock().wanted = true;
     spares.turn(false).unwrap();

@@ -35,7 +35,7 @@ pub(super) struct Owed {
 
 /// The end of a group's archive, and the backlog after it.
 #[derive(Debug, Clone)]
-pub(super) struct Place {
+pub(super) struct ArchiveProgress {
     pub(super) term: u64,
     /// Index of the first entry that is not archived.
     pub(super) next: u64,
@@ -71,7 +71,7 @@ pub(super) struct Place {
     pub(super) told: u64,
 }
 
-impl Place {
+impl ArchiveProgress {
     /// Reads the group's progress from the archive.
     pub(super) async fn find<M: Machine>(
         archive: &Archive,

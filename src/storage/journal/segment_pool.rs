@@ -47,18 +47,18 @@ pub(crate) struct Spare {
 
 /// The segment pool.
 #[derive(Debug)]
-pub(crate) struct Spares {
+pub(crate) struct SegmentPool {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     bytes: u64,
     /// Whether the pool has no thread, so that the caller who needs a spare allocates it.
     by_hand: bool,
-    stock: Mutex<Stock>,
+    stock: Mutex<PoolState>,
     changed: Condvar,
 }
 
 #[derive(Debug)]
-struct Stock {
+struct PoolState {
     ready: Vec<Spare>,
     dead: VecDeque<SegmentFile>,
     /// The disk durably records that segments before this one need not exist.
@@ -89,7 +89,7 @@ enum Job {
     Remove(Vec<Spare>),
 }
 
-impl Stock {
+impl PoolState {
     /// Returns the next job. With `again`, also retries an allocation that ran out of space.
     fn job(&mut self, again: bool) -> Option<Job> {
         if self.stopped {
@@ -119,13 +119,13 @@ impl Stock {
     }
 }
 
-impl Spares {
+impl SegmentPool {
     /// `found` are the numbers of the spare files in the directory.
     pub(crate) fn new(disk: Arc<dyn Disk>, directory: &Path, bytes: u64, found: &[u64]) -> io::Result<Self> {
         let by_hand = disk.hand().is_some();
         let next_number = found.last().map_or(1, |last| last.saturating_add(1));
         let (ready, dead) = (Vec::new(), VecDeque::new());
-        let mut stock = Stock {
+        let mut stock = PoolState {
             ready,
             dead,
             may_go_before: 0,
@@ -217,7 +217,7 @@ impl Spares {
         self.changed.notify_all();
     }
 
-    fn remove_beyond(&self, mut stock: MutexGuard<'_, Stock>, kept: usize) {
+    fn remove_beyond(&self, mut stock: MutexGuard<'_, PoolState>, kept: usize) {
         // Once the pool has stopped, another process may own the directory.
         if stock.stopped || stock.ready.len() <= kept {
             return;
@@ -248,7 +248,7 @@ impl Spares {
         Some(free.saturating_add(self.bytes.saturating_mul(ready)))
     }
 
-    /// Ends [`Spares::run`].
+    /// Ends [`SegmentPool::run`].
     pub(crate) fn stop(&self) {
         self.lock().stopped = true;
         self.changed.notify_all();
@@ -446,7 +446,7 @@ impl Spares {
         number
     }
 
-    fn lock(&self) -> MutexGuard<'_, Stock> {
+    fn lock(&self) -> MutexGuard<'_, PoolState> {
         self.stock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,8 +7,8 @@ use ferrymq_pages::{PageStore, Row, Table, Unpacker, put_number, put_signed};
 
 /// Entries that are kept, by their index in the log.
 #[derive(Default)]
-pub(crate) struct KeptEntries {
-    rows: Table<Kept>,
+pub(crate) struct LiveEntries {
+    rows: Table<LiveEntry>,
     /// Totals per segment, which show without a scan of the rows that old segments hold no live entry.
     segments: BTreeMap<u64, Lying>,
     /// The last result of [`Self::length_from`], kept up to date.
@@ -31,7 +31,7 @@ struct Lying {
     last: u64,
 }
 
-impl KeptEntries {
+impl LiveEntries {
     /// Creates an empty table that pages out to `pages`.
     pub(crate) fn new(pages: Arc<dyn PageStore>) -> Self {
         Self { rows: Table::new(Some(pages)), ..Self::default() }
@@ -76,7 +76,7 @@ impl KeptEntries {
         if let Some(counted) = self.counted.as_mut().filter(|counted| counted.from <= index) {
             counted.length += u64::from(position.length);
         }
-        let before = self.rows.insert(Kept { index, term, position })?.position;
+        let before = self.rows.insert(LiveEntry { index, term, position })?.position;
         went(&mut self.segments, &mut self.counted, index, before);
         Some(before)
     }
@@ -151,7 +151,7 @@ fn went(segments: &mut BTreeMap<u64, Lying>, counted: &mut Option<Counted>, inde
 
 /// An entry that is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Kept {
+struct LiveEntry {
     /// Its index in the log.
     index: u64,
     /// The term of the leader that appended it.
@@ -160,7 +160,7 @@ struct Kept {
 }
 
 /// Usually packs into five bytes if the previous row precedes it in the same segment.
-impl Row for Kept {
+impl Row for LiveEntry {
     fn key(&self) -> u64 {
         self.index
     }
@@ -192,7 +192,7 @@ impl Row for Kept {
 }
 
 /// Returns an entry's index, segment and approximate end offset, or zeros for `None`.
-fn ends(kept: Option<&Kept>) -> (u64, u64, u64) {
+fn ends(kept: Option<&LiveEntry>) -> (u64, u64, u64) {
     kept.map_or((0, 0, 0), |kept| {
         let Position { segment, offset, length } = kept.position;
         (kept.index, segment, offset.wrapping_add(length.into()))
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn that_old_segments_hold_nothing_is_known_without_going_through_all_that_is_kept() {
         let shelf = Arc::new(Shelf::default());
-        let mut kept = KeptEntries::new(shelf.clone());
+        let mut kept = LiveEntries::new(shelf.clone());
         for index in 0..100_000 {
             kept.insert(index, 1, Position { segment: 7, offset: index * 144, length: 100 });
         }
@@ -257,7 +257,7 @@ mod tests {
     fn what_waits_for_the_archive_is_counted_without_going_through_it_again() {
         let at = |index: u64, length| Position { segment: 7, offset: index * 144, length };
         let shelf = Arc::new(Shelf::default());
-        let mut kept = KeptEntries::new(shelf.clone());
+        let mut kept = LiveEntries::new(shelf.clone());
         assert_eq!(kept.length_from(10), 0);
         for index in 0..100_000 {
             kept.insert(index, 1, at(index, 100));
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn what_lies_in_old_segments_is_counted_however_it_comes_and_goes() {
         let at = |segment, offset| Position { segment, offset, length: 100 };
-        let mut kept = KeptEntries::default();
+        let mut kept = LiveEntries::default();
         for index in 1..=10 {
             assert_eq!(kept.insert(index, 1, at(index / 4, index * 144)), None);
         }
@@ -299,10 +299,10 @@ mod tests {
     fn what_is_kept_is_read_as_it_was_written_wherever_it_lies() {
         let at = |segment, offset, length| Position { segment, offset, length };
         let all = [
-            Kept { index: 7, term: 1, position: at(3, 4096, 100) },
-            Kept { index: 8, term: 1, position: at(3, 4240, 100) },
-            Kept { index: 9, term: 4, position: at(2, 64, u32::MAX) },
-            Kept { index: u64::MAX, term: u64::MAX, position: at(u64::MAX, u64::MAX, 0) },
+            LiveEntry { index: 7, term: 1, position: at(3, 4096, 100) },
+            LiveEntry { index: 8, term: 1, position: at(3, 4240, 100) },
+            LiveEntry { index: 9, term: 4, position: at(2, 64, u32::MAX) },
+            LiveEntry { index: u64::MAX, term: u64::MAX, position: at(u64::MAX, u64::MAX, 0) },
         ];
         let mut out = Vec::new();
         let mut before = None;
@@ -313,7 +313,7 @@ mod tests {
         let mut from = Unpacker::new(&out);
         let mut before = None;
         for kept in all {
-            before = Kept::unpack(before.as_ref(), &mut from);
+            before = LiveEntry::unpack(before.as_ref(), &mut from);
             assert_eq!(before, Some(kept));
         }
     }

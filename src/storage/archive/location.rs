@@ -26,7 +26,7 @@ impl fmt::Debug for Secret {
 
 /// The location of an archive. The names of all its objects start with `prefix`, which may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum ArchiveLocation {
     /// An existing directory, for example on a mounted volume.
     Directory {
         /// The directory.
@@ -69,7 +69,7 @@ pub enum Place {
     },
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ArchiveLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Directory { path } => write!(f, "{}", path.display()),
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn a_place_is_shown_without_what_is_secret() {
-        let place = Place::S3 {
+        let place = ArchiveLocation::S3 {
             bucket: "backups".to_owned(),
             prefix: "shop".to_owned(),
             endpoint: Some("https://store.example".to_owned()),
