@@ -22,7 +22,7 @@ use crate::{
     backoff::{Backoff, pause},
     backup::Turns,
     error::{ReconcileError, chain},
-    links::Links,
+    links::TopicWatches,
     message_queue::{connections::Connections, refusals::Refusals, remembered::Remembered, snapshots::Snapshots},
     metrics::Stores,
     settings::Settings,
@@ -44,7 +44,7 @@ pub(crate) enum Step {
 pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
-    pub(crate) links: Arc<Links>,
+    pub(crate) links: Arc<TopicWatches>,
     /// Cached Kubernetes objects of clusters in a steady state.
     pub(crate) snapshots: Snapshots,
     /// Connections for polling the state of brokers.
@@ -90,7 +90,7 @@ impl Context {
         settings: Settings,
         Stores { clusters, topics, users, backups }: Stores,
     ) -> (Self, mpsc::Receiver<ObjectRef<Topic>>) {
-        let (links, looked_at) = Links::new(client.clone(), clusters.clone(), topics.clone());
+        let (links, looked_at) = TopicWatches::new(client.clone(), clusters.clone(), topics.clone());
         let reporter = Reporter {
             controller: "ferrymq.io/operator".to_owned(),
             instance: settings.lease.as_ref().map(|lease| lease.holder.clone()),

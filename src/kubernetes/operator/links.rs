@@ -86,17 +86,17 @@ pub(crate) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
 pub(crate) type ClusterKey = (String, String);
 
 /// The topic watches, one for each cluster that has topics.
-pub(crate) struct Links {
+pub(crate) struct TopicWatches {
     client: Client,
     clusters: Resources<MessageQueue>,
     /// All topics, as the watch knows them.
     topics: Resources<Topic>,
-    followed: Mutex<HashMap<ClusterKey, Arc<Followed>>>,
+    followed: Mutex<HashMap<ClusterKey, Arc<TopicWatch>>>,
     look: mpsc::Sender<ObjectRef<Topic>>,
 }
 
 /// The topic watch of one cluster.
-struct Followed {
+struct TopicWatch {
     known: Mutex<Known>,
     /// Set once there is a result: the topics, or the reason why they are unknown.
     heard: watch::Sender<bool>,
@@ -131,7 +131,7 @@ impl Part {
     }
 }
 
-impl Followed {
+impl TopicWatch {
     fn new() -> Self {
         Self { known: Mutex::default(), heard: watch::Sender::new(false), wanted: Notify::new() }
     }
@@ -168,7 +168,7 @@ impl Link {
     }
 }
 
-impl Links {
+impl TopicWatches {
     /// Also returns the stream of topics to reconcile.
     pub(crate) fn new(
         client: Client,
@@ -244,23 +244,23 @@ impl Links {
         self.have_looked_at(waiting).await;
     }
 
-    fn followed(self: &Arc<Self>, topic: &CheckedTopic) -> Arc<Followed> {
+    fn followed(self: &Arc<Self>, topic: &CheckedTopic) -> Arc<TopicWatch> {
         let key = (topic.namespace.clone(), topic.cluster.clone());
         let mut all = self.all();
         let followed = all.entry(key.clone()).or_insert_with(|| {
-            let followed = Arc::new(Followed::new());
+            let followed = Arc::new(TopicWatch::new());
             tokio::spawn(Arc::clone(self).follow(key, Arc::clone(&followed)));
             followed
         });
         Arc::clone(followed)
     }
 
-    fn all(&self) -> MutexGuard<'_, HashMap<ClusterKey, Arc<Followed>>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<ClusterKey, Arc<TopicWatch>>> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Follows a cluster as long as it has topics.
-    async fn follow(self: Arc<Self>, key: ClusterKey, followed: Arc<Followed>) {
+    async fn follow(self: Arc<Self>, key: ClusterKey, followed: Arc<TopicWatch>) {
         let (first, last) = PAUSE;
         let mut pause = first;
         while !self.topics_of(&key).is_empty() {
@@ -303,7 +303,7 @@ impl Links {
     /// Fetches the next list of a cluster's topics from the broker that answered last, or else from any. The list is
     /// paged, so that thousands of topics need little memory on either side. Returns the time taken since the first
     /// page arrived.
-    async fn hear(&self, key: &ClusterKey, followed: &Followed) -> Result<Duration, String> {
+    async fn hear(&self, key: &ClusterKey, followed: &TopicWatch) -> Result<Duration, String> {
         let (known, version) = {
             let known = followed.known();
             (known.client.clone(), known.version.clone().unwrap_or_default())
@@ -353,7 +353,7 @@ impl Links {
     fn take(
         &self,
         key: &ClusterKey,
-        followed: &Followed,
+        followed: &TopicWatch,
         part: &Part,
         views: Vec<TopicView>,
         first: bool,
@@ -374,7 +374,7 @@ impl Links {
     }
 
     /// Records that no broker answers. Returns whether one did before.
-    fn fall_silent(&self, followed: &Followed, silence: String) -> bool {
+    fn fall_silent(&self, followed: &TopicWatch, silence: String) -> bool {
         let answered = {
             let mut known = followed.known();
             (known.silence, known.version) = (silence, None);

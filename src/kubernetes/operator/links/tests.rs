@@ -12,10 +12,10 @@ use crate::{
     watched::resources,
 };
 
-impl Links {
+impl TopicWatches {
     /// This broker answers for a topic's cluster from now on, and is asked for no list.
     pub(crate) fn link_to(&self, topic: &CheckedTopic, broker: InMemory) {
-        let followed = Followed::new();
+        let followed = TopicWatch::new();
         followed.heard_of(Link::to_nobody(None).client.answered_by(broker), "1".to_owned());
         self.all().insert((topic.namespace.clone(), topic.cluster.clone()), Arc::new(followed));
     }
@@ -37,14 +37,15 @@ fn names(known: &Known) -> String {
 async fn another_broker_is_looked_for_once_the_one_that_is_followed_is_not_ready() {
     let nobody =
         |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("no route to host".into()) };
-    let (links, _looked_at) = Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
+    let (links, _looked_at) =
+        TopicWatches::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
     let key = ("shop".to_owned(), "orders".to_owned());
     for ready in [http::StatusCode::OK, http::StatusCode::SERVICE_UNAVAILABLE] {
         let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
             let status = if call.route == routes::READYZ { ready } else { http::StatusCode::OK };
             Box::pin(std::future::ready(Some((status, Bytes::from_static(br#"{"version": "1", "topics": []}"#)))))
         });
-        let followed = Followed::new();
+        let followed = TopicWatch::new();
         followed.heard_of(Link::to_nobody(None).client.answered_by(broker), "1".to_owned());
         // Who looks for another one asks the API server, which is not there.
         let heard = links.hear(&key, &followed).await;
@@ -55,7 +56,8 @@ async fn another_broker_is_looked_for_once_the_one_that_is_followed_is_not_ready
 #[tokio::test]
 async fn a_list_that_never_ends_is_given_up() {
     let nobody = |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("gone".into()) };
-    let (links, _looked_at) = Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
+    let (links, _looked_at) =
+        TopicWatches::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
     let key = ("shop".to_owned(), "orders".to_owned());
     for (step, why, kept) in [(0, "again and again", 1), (1, "than its Topics declare", 0)] {
         let next = AtomicUsize::new(100);
@@ -65,7 +67,7 @@ async fn a_list_that_never_ends_is_given_up() {
             let list = json!({"version": "1", "topics": [large], "more": true}).to_string();
             Box::pin(std::future::ready(Some((http::StatusCode::OK, Bytes::from(list)))))
         });
-        let followed = Followed::new();
+        let followed = TopicWatch::new();
         followed.heard_of(Link::to_nobody(None).client.answered_by(broker), "1".to_owned());
         let silence = links.hear(&key, &followed).await.unwrap_err();
         assert!(silence.contains(why), "{silence}");
@@ -92,14 +94,14 @@ fn forty(queues: usize) -> Vec<Topic> {
 }
 
 /// What is known of a cluster with these `Topic`s, whose brokers were told of those.
-async fn heard(resources: Vec<Topic>, told: &[Topic]) -> Followed {
+async fn heard(resources: Vec<Topic>, told: &[Topic]) -> TopicWatch {
     let views: Vec<_> = told.iter().map(|it| topic_view(&CheckedTopic::check(it).unwrap())).collect();
     let list = Bytes::from(json!({"version": "1", "topics": views}).to_string());
     let broker: InMemory = Arc::new(move |_: InMemoryCall| -> InMemoryAnswer {
         Box::pin(std::future::ready(Some((http::StatusCode::OK, list.clone()))))
     });
     let (context, _looked_at) = context_with_topics(resources);
-    let followed = Followed::new();
+    let followed = TopicWatch::new();
     followed.heard_of(Link::to_nobody(None).client.answered_by(broker), "1".to_owned());
     context.links.hear(&("shop".to_owned(), "orders".to_owned()), &followed).await.unwrap();
     followed

@@ -21,9 +21,9 @@ use crate::{
     message_queue::{
         archive_mark,
         backup_reads::current_backups,
+        condition_draft::ConditionDraft,
         dereference::{self, Observed},
         drills,
-        verdict::Verdict,
     },
     names::{self, SCHEDULED_LABEL},
     times::since,
@@ -245,11 +245,12 @@ fn summary_of(backups: &[Arc<Backup>]) -> Option<BackupSummary> {
 }
 
 /// The conditions of a cluster that is archived.
-pub(crate) fn judge(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Vec<Verdict> {
+pub(crate) fn judge(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Vec<ConditionDraft> {
     let Some(plan) = &cluster.backup else { return Vec::new() };
     let Some(backups) = &observed.backups else {
         let message = "the API server has not said yet which backups there are".to_owned();
-        let unknown = Verdict { kind: ConditionType::BackupHealthy, status: None, reason: Reason::Unknown, message };
+        let unknown =
+            ConditionDraft { kind: ConditionType::BackupHealthy, status: None, reason: Reason::Unknown, message };
         return vec![unknown, archiving(cluster, observed)];
     };
     let mut verdicts =
@@ -258,9 +259,13 @@ pub(crate) fn judge(cluster: &Cluster, observed: &Observed, now: Timestamp) -> V
     verdicts
 }
 
-fn healthy(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Verdict {
-    let says =
-        |status, reason, message: String| Verdict { kind: ConditionType::BackupHealthy, status, reason, message };
+fn healthy(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> ConditionDraft {
+    let says = |status, reason, message: String| ConditionDraft {
+        kind: ConditionType::BackupHealthy,
+        status,
+        reason,
+        message,
+    };
     let completed = completed(backups);
     let last = completed.first();
     let failed = backups.iter().filter(|it| backup::ended(it) == Some(false));
@@ -285,9 +290,9 @@ fn healthy(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Verdic
     says(Some(true), Reason::BackupCompleted, format!("backup {} is in the archive", last.name_any()))
 }
 
-fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
+fn archiving(cluster: &Cluster, observed: &Observed) -> ConditionDraft {
     let kind = ConditionType::ContinuousArchiving;
-    let says = |status, reason, message: String| Verdict { kind, status, reason, message };
+    let says = |status, reason, message: String| ConditionDraft { kind, status, reason, message };
     let views: Vec<_> = observed
         .brokers
         .keys()

@@ -33,9 +33,9 @@ use crate::{
         event_reads::events,
         machine_reads::{addresses, machines, may_lie_on_machines, zones},
         machines::{Machine, OnLostMachine},
+        orphans::{self, OrphanedObject},
         recipe::{Recipe, can_be_recorded},
         scale::{led_to_while_stopped, pods_for},
-        surplus::{self, Surplus},
         volumes::is_bound,
         writers::{SentClaim, SentCluster, SentPod, without_idle_fields},
     },
@@ -80,7 +80,7 @@ pub(crate) struct Observed {
     /// Brokers whose pods have been missing for longer than a restart takes.
     pub(crate) long_missing: BTreeSet<u32>,
     /// Objects of the cluster's that its spec does not ask for any more.
-    pub(crate) surplus: Vec<Surplus>,
+    pub(crate) surplus: Vec<OrphanedObject>,
     /// Zones of the machines that brokers run on, by ordinal.
     pub(crate) zones: BTreeMap<u32, String>,
     /// Addresses of these machines, if clients connect through them.
@@ -237,7 +237,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     let wanted = wanted(resource, led_to_while_stopped(&claims));
     let (mut objects, surplus, given_certificate) = futures::try_join!(
         objects(context, &namespace, &wanted),
-        surplus::read(context, resource, &wanted),
+        orphans::read(context, resource, &wanted),
         given_certificate(context, &namespace, resource)
     )?;
     let uid = resource.uid().unwrap_or_default();

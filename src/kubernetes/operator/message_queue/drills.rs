@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::backups::{LATE, completed};
 use crate::{
-    backup, context::Context, error::ReconcileError, message_queue::verdict::Verdict, names::VERIFY_ANNOTATION,
-    times::since,
+    backup, context::Context, error::ReconcileError, message_queue::condition_draft::ConditionDraft,
+    names::VERIFY_ANNOTATION, times::since,
 };
 
 /// How long retention waits for a verification. Its pod gets six hours once it runs, and may never run; meanwhile the
@@ -86,9 +86,9 @@ pub(super) fn keeps(resource: &Backup, backups: &[Arc<Backup>], now: Timestamp) 
 }
 
 /// Returns the condition for the latest verification, or `None` if nobody requests any.
-pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Option<Verdict> {
+pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Option<ConditionDraft> {
     let says = |status, reason, message: String| {
-        Some(Verdict { kind: ConditionType::RestoreVerified, status, reason, message })
+        Some(ConditionDraft { kind: ConditionType::RestoreVerified, status, reason, message })
     };
     let next = |after| plan.verify.as_ref().and_then(|schedule| schedule.next_after(after));
     let Some(((at, good), last)) = last_ended(backups) else {

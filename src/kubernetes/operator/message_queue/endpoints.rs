@@ -6,7 +6,7 @@ use ferrymq_api::{
 use serde_json::Value;
 
 use crate::{
-    message_queue::{dereference::Observed, verdict::Verdict},
+    message_queue::{condition_draft::ConditionDraft, dereference::Observed},
     names,
     objects::Kind,
 };
@@ -102,7 +102,7 @@ pub(crate) fn at_machines(exposure: Option<&ferrymq_api::ExposeSpec>) -> bool {
 }
 
 /// Computes the `ListenersExposed` condition.
-pub(crate) fn judge(cluster: &Cluster, observed: &Observed, brokers: u32) -> Verdict {
+pub(crate) fn judge(cluster: &Cluster, observed: &Observed, brokers: u32) -> ConditionDraft {
     let kind = ConditionType::ListenersExposed;
     let outside = |exposure: &Exposure| exposure.kind != ExposeType::ClusterIp;
     let exposed = cluster.listeners.iter().filter(|listener| listener.exposure.as_ref().is_some_and(outside)).count();
@@ -122,14 +122,14 @@ pub(crate) fn judge(cluster: &Cluster, observed: &Observed, brokers: u32) -> Ver
             1 => "one listener is exposed, and has its addresses".to_owned(),
             exposed => format!("{exposed} listeners are exposed, and have their addresses"),
         };
-        return Verdict { kind, status: Some(true), reason: Reason::AddressesAssigned, message };
+        return ConditionDraft { kind, status: Some(true), reason: Reason::AddressesAssigned, message };
     }
     let message = format!(
         "nothing has given an address to Service {}; see kubectl describe service {}",
         waiting.join(", "),
         waiting.first().map_or("", String::as_str)
     );
-    Verdict { kind, status: Some(false), reason: Reason::AddressesPending, message }
+    ConditionDraft { kind, status: Some(false), reason: Reason::AddressesPending, message }
 }
 
 #[cfg(test)]

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, plan, rolling, shard, view},
-        message_queue::{act::Done, archive_claims::Unusable, forming::Forming, plan::Plan, verdict},
+        message_queue::{act::Done, archive_claims::Unusable, condition_draft, forming::Forming, plan::Plan},
     };
 
     const SPEC: &str = "{replicas: 3, storage: {size: 2Gi}}";
@@ -161,7 +161,7 @@ mod tests {
     fn says(observed: &Observed, kind: ConditionType) -> (Reason, String) {
         let cluster = cluster(SPEC);
         let plan = Plan { forming: Forming::Done, ..plan(&cluster) };
-        let verdicts = verdict::judge(&cluster, observed, &plan, &Done::default(), None);
+        let verdicts = condition_draft::judge(&cluster, observed, &plan, &Done::default(), None);
         verdicts.into_iter().find(|it| it.kind == kind).map(|it| (it.reason, it.message)).unwrap()
     }
 
@@ -226,7 +226,7 @@ mod tests {
         strange.strangers.extend([0_u32]);
         for (case, mut observed) in [("waits", waits), ("goes", goes), ("strange", strange)] {
             let advises = |observed: &Observed| {
-                let verdicts = verdict::judge(&cluster, observed, &plan, &Done::default(), None);
+                let verdicts = condition_draft::judge(&cluster, observed, &plan, &Done::default(), None);
                 verdicts
                     .iter()
                     .any(|it| it.message.contains("kubectl delete pod") || it.message.contains("delete the pod"))

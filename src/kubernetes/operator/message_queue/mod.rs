@@ -15,6 +15,7 @@ mod budget_check;
 pub(crate) mod build;
 pub(crate) mod certificates;
 pub(crate) mod claim_users;
+mod condition_draft;
 pub(crate) mod connections;
 pub(crate) mod dereference;
 mod drills;
@@ -28,6 +29,7 @@ mod growth;
 mod machine_reads;
 pub(crate) mod machines;
 mod majority;
+mod orphans;
 mod outgrown;
 pub(crate) mod plan;
 pub(crate) mod recipe;
@@ -48,7 +50,6 @@ pub(crate) mod stale_keys;
 mod status;
 mod stopping;
 mod strays;
-mod surplus;
 pub(crate) mod trial;
 pub(crate) mod trouble;
 mod unclaimed;
@@ -57,7 +58,6 @@ mod unlabelled;
 mod unnamed_image;
 pub(crate) mod update;
 mod validate;
-mod verdict;
 mod virtual_hosts;
 mod volumes;
 mod widening;
@@ -204,7 +204,7 @@ async fn write_and_act(
     done: &mut Done,
 ) -> Result<Vec<Written>, ReconcileError> {
     // Do this first, whatever happens to the writes: withdrawing a listener's exposure must not wait.
-    done.setback = surplus::remove(Kind::Service, resource, observed, objects, context).await.or(done.setback.take());
+    done.setback = orphans::remove(Kind::Service, resource, observed, objects, context).await.or(done.setback.take());
     let awaited = widening::awaited(&plan.listeners, objects, observed);
     let written = match apply::write(cluster, objects, &awaited, observed, context, &mut done.setback).await {
         Ok(written) => written,
@@ -218,7 +218,7 @@ async fn write_and_act(
         let policy_stays = cluster.network_policy.is_none()
             && widening::lagging(widening::Opening::ToEverybody, objects, observed).next().is_some();
         if !policy_stays {
-            let refused = surplus::remove(Kind::NetworkPolicy, resource, observed, objects, context).await;
+            let refused = orphans::remove(Kind::NetworkPolicy, resource, observed, objects, context).await;
             done.setback = refused.or(done.setback.take());
         }
         act::carry_out(resource, cluster, observed, plan, context, done).await?;

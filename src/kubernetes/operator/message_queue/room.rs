@@ -176,10 +176,10 @@ mod tests {
         fixture::{cluster, node, plan, rolling, shard, view},
         message_queue::{
             act::Done,
+            condition_draft,
             forming::Forming,
             plan::Plan,
             scale::{Step, decide},
-            verdict,
         },
     };
 
@@ -215,7 +215,7 @@ mod tests {
     /// What `ScaleComplete` says of the brokers that go.
     fn scaling_down(cluster: &Cluster, observed: &Observed) -> String {
         let plan = Plan { forming: Forming::Done, scale: decide(cluster, observed), ..plan(cluster) };
-        let verdicts = verdict::judge(cluster, observed, &plan, &Done::default(), None);
+        let verdicts = condition_draft::judge(cluster, observed, &plan, &Done::default(), None);
         let scale = verdicts.into_iter().find(|it| it.kind == ConditionType::ScaleComplete).unwrap();
         assert_eq!(scale.reason, Reason::ScalingDown);
         scale.message

@@ -64,11 +64,11 @@ mod tests {
         fixture::{cluster, node, plan, rolling, shard, view},
         message_queue::{
             act::Done,
+            condition_draft::{ConditionDraft, judge},
             machines::{LostVolume, OnLostMachine, lost_volume},
             restart::{Restart, decide, takes_data_along},
             trouble::of_claims,
             update::Gate,
-            verdict::{Verdict, judge},
         },
     };
 
@@ -89,7 +89,7 @@ mod tests {
         observed
     }
 
-    fn storage(observed: &Observed) -> Verdict {
+    fn storage(observed: &Observed) -> ConditionDraft {
         let verdicts = judge(&three(), observed, &plan(&three()), &Done::default(), None);
         verdicts.into_iter().find(|it| it.kind == ConditionType::StorageReady).unwrap()
     }
@@ -101,18 +101,18 @@ mod tests {
     #[test]
     fn a_fault_is_told_with_its_broker() {
         assert_eq!(storage(&rolling(["new"; 3])).reason, Reason::VolumesBound);
-        let Verdict { status, reason, message, .. } = storage(&faulty(["new"; 3], &[]));
+        let ConditionDraft { status, reason, message, .. } = storage(&faulty(["new"; 3], &[]));
         assert_eq!((status, reason), (Some(false), Reason::ScrubbingFoundFault));
         assert!(message.starts_with(FOUND), "{message}");
     }
 
     #[test]
     fn only_the_faulty_broker_is_to_be_stopped_with_its_volume() {
-        let Verdict { reason, message, .. } = storage(&faulty(["new"; 3], &[1]));
+        let ConditionDraft { reason, message, .. } = storage(&faulty(["new"; 3], &[1]));
         assert_eq!((reason, message.matches(FOUND).count()), (Reason::VolumeGoing, 1), "{message}");
         assert!(message.contains("do not stop it") && !message.contains("kubectl delete"), "{message}");
         for observed in [faulty(["new"; 3], &[2]), faulty(["new"; 3], &[1, 2])] {
-            let Verdict { reason, message, .. } = storage(&observed);
+            let ConditionDraft { reason, message, .. } = storage(&observed);
             assert!(reason == Reason::VolumeGoing && message.starts_with(FOUND), "{message}");
             assert!(message.ends_with("kubectl delete pod/orders-2 --namespace shop"), "{message}");
         }

@@ -16,13 +16,13 @@ use crate::{
     message_queue::{
         act::{self, Done},
         backups,
+        condition_draft::{self, ConditionDraft, judge},
         dereference::Observed,
         endpoints,
         plan::Plan,
         stopping,
         trouble::Trouble,
         update::{Gate, Update},
-        verdict::{self, Verdict, judge},
         virtual_hosts,
     },
     names,
@@ -66,7 +66,7 @@ pub(crate) fn of(
         conditions: verdicts
             .into_iter()
             .map(|verdict| {
-                let Verdict { kind, status, reason, message } = verdict;
+                let ConditionDraft { kind, status, reason, message } = verdict;
                 // The transition time of `Ready` shows how long brokers have been down, and must not include the days
                 // of a refused stop.
                 let is_anew = kind == ConditionType::Ready
@@ -130,7 +130,7 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
     for said in status.conditions.iter_mut().filter(|it| advising.contains(&it.reason.as_str())) {
         said.message = format!("a volume is gone, or goes when its broker stops; {of_mirrors}");
     }
-    let Verdict { kind, status: serves, reason, message } = verdict::serving(observed);
+    let ConditionDraft { kind, status: serves, reason, message } = condition_draft::serving(observed);
     let serving = condition(&status.conditions, kind, serves, reason, message, resource.metadata.generation);
     if let Some(said) = status.conditions.iter_mut().find(|it| it.type_ == kind.as_str()) {
         *said = serving;

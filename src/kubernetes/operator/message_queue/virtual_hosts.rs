@@ -13,7 +13,7 @@ use kube::runtime::events::EventType;
 use crate::{
     context::Context,
     error::{ReconcileError, chain},
-    message_queue::{act::client, dereference::Observed, majority, verdict::Verdict},
+    message_queue::{act::client, condition_draft::ConditionDraft, dereference::Observed, majority},
 };
 
 const KIND: ConditionType = ConditionType::VirtualHostsInSync;
@@ -117,7 +117,12 @@ fn unchanged(why: &str) -> String {
 
 /// Adds the condition, if there is one. `Stalled` and `Reconciling` follow it, unless they report something else.
 /// `Ready` does not: its transition time shows how long brokers have been down.
-pub(super) fn report(resource: &MessageQueue, cluster: &Cluster, outcome: &Outcome, verdicts: &mut Vec<Verdict>) {
+pub(super) fn report(
+    resource: &MessageQueue,
+    cluster: &Cluster,
+    outcome: &Outcome,
+    verdicts: &mut Vec<ConditionDraft>,
+) {
     let Some((reason, message)) = reason(resource, cluster, outcome) else { return };
     let holds = |kind: ConditionType| verdicts.iter().any(|it| it.kind == kind && it.status == Some(true));
     let (is_stalled, is_busy) = (holds(ConditionType::Stalled), holds(ConditionType::Reconciling));
@@ -130,11 +135,11 @@ pub(super) fn report(resource: &MessageQueue, cluster: &Cluster, outcome: &Outco
     };
     for verdict in verdicts.iter_mut() {
         if let Some(&(kind, status)) = follow.iter().find(|(kind, _)| *kind == verdict.kind) {
-            *verdict = Verdict { kind, status: Some(status), reason, message: message.clone() };
+            *verdict = ConditionDraft { kind, status: Some(status), reason, message: message.clone() };
         }
     }
     let status = (reason != Reason::Unknown).then_some(reason == Reason::Declared);
-    verdicts.push(Verdict { kind: KIND, status, reason, message });
+    verdicts.push(ConditionDraft { kind: KIND, status, reason, message });
 }
 
 fn reason(resource: &MessageQueue, cluster: &Cluster, outcome: &Outcome) -> Option<(Reason, String)> {

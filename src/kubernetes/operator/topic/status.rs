@@ -10,7 +10,7 @@ use crate::{
     topic::{attributes, plan::Plan},
 };
 
-type Verdict = (ConditionType, Option<bool>, Reason, String);
+type ConditionDraft = (ConditionType, Option<bool>, Reason, String);
 
 const BINDS_NOTHING: &str = "spec.bindings: they lead only to queues, not to partitions, and there is no queue, so this topic \
     keeps nothing of what those exchanges get; add one to spec.queues, or take the bindings out. The rest of the topic serves";
@@ -167,7 +167,7 @@ fn small(number: u32) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
-fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
+fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<ConditionDraft> {
     match plan {
         Plan::Invalid(why) => stuck(Reason::Invalid, why),
         Plan::ClusterNotFound(why) => stuck(Reason::ClusterNotFound, why),
@@ -193,7 +193,7 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
 }
 
 /// Returns the conditions for a problem that a person has to fix.
-fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
+fn stuck(reason: Reason, why: &str) -> Vec<ConditionDraft> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
         (ConditionType::Reconciling, Some(false), reason, "somebody has to help; see Stalled".to_owned()),
@@ -204,7 +204,7 @@ fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
 }
 
 /// Returns the conditions for a wait that ends without intervention.
-fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
+fn waiting(reason: Reason, why: &str) -> Vec<ConditionDraft> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
         (ConditionType::Reconciling, Some(true), Reason::Progressing, why.to_owned()),
@@ -214,7 +214,7 @@ fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
     ]
 }
 
-fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<Verdict> {
+fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<ConditionDraft> {
     let name = topic.map_or(view.declaration.name.as_str(), |topic| topic.name.as_str());
     let in_sync = if view.in_sync {
         (ConditionType::InSync, Some(true), Reason::Declared, "the broker has what the spec asks for".to_owned())

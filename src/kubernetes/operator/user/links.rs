@@ -26,12 +26,12 @@ const FRESH: Duration = Duration::from_millis(1_500);
 /// The broker client and cached user list of each cluster.
 pub(crate) struct UserLinks {
     client: Client,
-    clusters: Mutex<HashMap<ClusterKey, Arc<Place>>>,
+    clusters: Mutex<HashMap<ClusterKey, Arc<CacheEntry>>>,
 }
 
 /// The cache entry of one cluster.
 #[derive(Default)]
-struct Place {
+struct CacheEntry {
     /// Held while the list is fetched, so that all callers wait for the same list.
     asking: tokio::sync::Mutex<()>,
     /// How often the cached list was invalidated.
@@ -59,7 +59,7 @@ impl UserLink {
     }
 }
 
-impl Place {
+impl CacheEntry {
     fn heard(&self) -> MutexGuard<'_, Option<(Instant, u64, Heard)>> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,7 +145,7 @@ impl UserLinks {
         clusters.retain(|_, place| place.changes() == 0 || Arc::strong_count(place) > 1);
     }
 
-    fn clusters(&self) -> MutexGuard<'_, HashMap<ClusterKey, Arc<Place>>> {
+    fn clusters(&self) -> MutexGuard<'_, HashMap<ClusterKey, Arc<CacheEntry>>> {
         self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

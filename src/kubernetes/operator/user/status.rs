@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{context::Context, error::ReconcileError, names, user::plan::Plan, watched::patch_status};
 
-type Verdict = (ConditionType, Option<bool>, Reason, String);
+type ConditionDraft = (ConditionType, Option<bool>, Reason, String);
 
 const TOO_OLD: &str = "the brokers do not know topicPermissions and limits, so a new user is not made, and one that exists keeps \
     all permissions of before; upgrade the brokers, see UpdateComplete of the MessageQueue";
@@ -61,7 +61,7 @@ fn of(resource: &User, user: Option<&CheckedUser>, plan: &Plan) -> UserStatus {
     UserStatus { observed_generation: generation, binding, conditions }
 }
 
-fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<Verdict> {
+fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<ConditionDraft> {
     match plan {
         Plan::Invalid(why) => stuck(Reason::Invalid, why),
         Plan::ClusterNotFound(why) => stuck(Reason::ClusterNotFound, why),
@@ -83,7 +83,7 @@ fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<Verdict> {
 }
 
 /// Returns the conditions for a problem that a person has to fix.
-fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
+fn stuck(reason: Reason, why: &str) -> Vec<ConditionDraft> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
         (ConditionType::Reconciling, Some(false), reason, "somebody has to help; see Stalled".to_owned()),
@@ -93,7 +93,7 @@ fn stuck(reason: Reason, why: &str) -> Vec<Verdict> {
 }
 
 /// Returns the conditions for a wait that ends without intervention.
-fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
+fn waiting(reason: Reason, why: &str) -> Vec<ConditionDraft> {
     vec![
         (ConditionType::Ready, Some(false), reason, why.to_owned()),
         (ConditionType::Reconciling, Some(true), Reason::Progressing, why.to_owned()),
@@ -102,7 +102,7 @@ fn waiting(reason: Reason, why: &str) -> Vec<Verdict> {
     ]
 }
 
-fn settled(user: Option<&CheckedUser>, reason: Reason, why: &str) -> Vec<Verdict> {
+fn settled(user: Option<&CheckedUser>, reason: Reason, why: &str) -> Vec<ConditionDraft> {
     let ready = match user {
         Some(user) if user.permissions.is_empty() => {
             format!("user {} can log in, and may do nothing: the spec has no permissions", user.name)

@@ -426,7 +426,7 @@ fn a_kept_volume_that_is_waited_for_is_named_where_its_broker_cannot_be_started(
     let plan = next(&resource, &cluster, &observed, &settings(), "2026-11-22T12:00:00Z".parse().unwrap());
     assert_eq!(plan.scale.replicas, 3);
     let done = crate::message_queue::act::Done::default();
-    let ready = crate::message_queue::verdict::judge(&cluster, &observed, &plan, &done, None).remove(0).message;
+    let ready = crate::message_queue::condition_draft::judge(&cluster, &observed, &plan, &done, None).remove(0).message;
     assert!(ready.contains("exceeded quota") && ready.contains("data-orders-2"), "{ready}");
 }
 

@@ -4,7 +4,7 @@ use super::{
     trials::{DENIED, image_of_set, just_asked_for, no_image, overdue_of, said_since, starting_since},
     *,
 };
-use crate::message_queue::{act::Done, claim_users::ClaimUser, verdict::judge};
+use crate::message_queue::{act::Done, claim_users::ClaimUser, condition_draft::judge};
 
 const NEWER: &str = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
 

@@ -4,7 +4,7 @@ use ferrymq_admin_api::DiskUse;
 use ferrymq_api::Reason;
 
 use super::*;
-use crate::message_queue::{act::Done, verdict};
+use crate::message_queue::{act::Done, condition_draft};
 
 const SMALL: &str = "{replicas: 3, storage: {size: 320Mi}}";
 
@@ -39,7 +39,7 @@ fn no_cluster_is_formed_on_volumes_that_are_too_small_and_a_person_is_asked_unle
         let Plan { forming, awaits_room, .. } = decided(spec, Value::Null, &observed);
         let plan = Plan { forming, awaits_room, ..plan(&cluster) };
         assert!(matches!(&plan.forming, Forming::Wait(why) if why.ends_with("512Mi or more")), "{:?}", plan.forming);
-        let verdicts = verdict::judge(&cluster, &observed, &plan, &Done::default(), None);
+        let verdicts = condition_draft::judge(&cluster, &observed, &plan, &Done::default(), None);
         let says = |kind: ConditionType| verdicts.iter().find(|it| it.kind == kind).unwrap();
         assert_eq!(says(ConditionType::Ready).reason, Reason::VolumeFills, "{spec}");
         assert_eq!(says(ConditionType::Stalled).status, Some(stalls), "{spec}");

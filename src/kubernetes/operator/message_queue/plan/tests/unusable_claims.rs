@@ -5,7 +5,7 @@ use ferrymq_api::Reason;
 use super::*;
 use crate::{
     fixture::{shard, view},
-    message_queue::{act::Done, archive_claims::Unusable, verdict::judge},
+    message_queue::{act::Done, archive_claims::Unusable, condition_draft::judge},
 };
 
 const RESTORED: &str =

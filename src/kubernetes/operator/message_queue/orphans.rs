@@ -23,12 +23,12 @@ use crate::{
 
 /// An object that is not asked for any more.
 #[derive(Debug, Clone)]
-pub(crate) struct Surplus {
+pub(crate) struct OrphanedObject {
     kind: Kind,
     object: DynamicObject,
 }
 
-impl Surplus {
+impl OrphanedObject {
     /// Whether it is not planned either.
     pub(super) fn goes(&self, planned: &[Object]) -> bool {
         let name = self.object.name_any();
@@ -46,7 +46,7 @@ pub(crate) async fn read(
     context: &Context,
     resource: &MessageQueue,
     wanted: &BTreeSet<(Kind, String)>,
-) -> Result<Vec<Surplus>, ReconcileError> {
+) -> Result<Vec<OrphanedObject>, ReconcileError> {
     let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let selected = ListParams::default().labels(&names::selector_text(&name));
     let mut surplus = Vec::new();
@@ -62,7 +62,7 @@ pub(crate) async fn read(
                 && object.metadata.deletion_timestamp.is_none()
                 && !wanted.contains(&(kind, object.name_any()))
         });
-        surplus.extend(ours.map(|object| Surplus { kind, object }));
+        surplus.extend(ours.map(|object| OrphanedObject { kind, object }));
     }
     Ok(surplus)
 }

@@ -26,19 +26,19 @@ use crate::{
 };
 
 /// A condition without its timestamp.
-pub(crate) struct Verdict {
+pub(crate) struct ConditionDraft {
     pub(crate) kind: ConditionType,
     pub(crate) status: Option<bool>,
     pub(crate) reason: Reason,
     pub(crate) message: String,
 }
 
-fn verdict(kind: ConditionType, status: bool, reason: Reason, message: impl Into<String>) -> Verdict {
-    Verdict { kind, status: Some(status), reason, message: message.into() }
+fn verdict(kind: ConditionType, status: bool, reason: Reason, message: impl Into<String>) -> ConditionDraft {
+    ConditionDraft { kind, status: Some(status), reason, message: message.into() }
 }
 
-fn unknown(kind: ConditionType, message: impl Into<String>) -> Verdict {
-    Verdict { kind, status: None, reason: Reason::Unknown, message: message.into() }
+fn unknown(kind: ConditionType, message: impl Into<String>) -> ConditionDraft {
+    ConditionDraft { kind, status: None, reason: Reason::Unknown, message: message.into() }
 }
 
 /// All conditions.
@@ -48,7 +48,7 @@ pub(crate) fn judge(
     plan: &Plan,
     done: &Done,
     formation: Option<&FormationRecord>,
-) -> Vec<Verdict> {
+) -> Vec<ConditionDraft> {
     let of_claims = trouble::of_claims(cluster, observed);
     let mut troubles = trouble::of_pods(cluster, observed);
     // A volume problem is the reason why its pod is unscheduled, so it is reported first unless it resolves itself.
@@ -79,8 +79,8 @@ fn ready(
     plan: &Plan,
     done: &Done,
     troubles: &[Trouble],
-    replication: &Verdict,
-) -> Verdict {
+    replication: &ConditionDraft,
+) -> ConditionDraft {
     let not = |reason, message: String| verdict(ConditionType::Ready, false, reason, message);
     match &plan.forming {
         Forming::DataLost(sentence) => return not(Reason::DataLost, sentence.clone()),
@@ -159,11 +159,11 @@ fn ready(
 
 /// Adds a refused stop to `Ready`. The brokers' usual condition must not hide it, because a recovery begins with that
 /// stop.
-fn with_refused_stop(ready: Verdict, cluster: &Cluster, observed: &Observed, plan: &Plan) -> Verdict {
+fn with_refused_stop(ready: ConditionDraft, cluster: &Cluster, observed: &Observed, plan: &Plan) -> ConditionDraft {
     match &plan.scale.step {
         Step::Refused { why, .. } if stopping::is_asked_for(cluster, observed) => match ready.status {
             Some(true) => verdict(ready.kind, false, Reason::ScaleDownRefused, why.clone()),
-            _ => Verdict { message: format!("{why}; besides, {}", ready.message), ..ready },
+            _ => ConditionDraft { message: format!("{why}; besides, {}", ready.message), ..ready },
         },
         _ => ready,
     }
@@ -171,7 +171,7 @@ fn with_refused_stop(ready: Verdict, cluster: &Cluster, observed: &Observed, pla
 
 /// Whether any broker serves. Its transition time is the only record of an outage's length that outlives pods and
 /// operators.
-pub(crate) fn serving(observed: &Observed) -> Verdict {
+pub(crate) fn serving(observed: &Observed) -> ConditionDraft {
     let kind = ConditionType::Serving;
     if observed.pods.keys().any(|ordinal| restart::serves_clients(observed, *ordinal)) {
         verdict(kind, true, Reason::BrokersServe, "at least one broker serves clients")
@@ -220,7 +220,7 @@ fn excuse(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     }
 }
 
-fn replication(observed: &Observed) -> Verdict {
+fn replication(observed: &Observed) -> ConditionDraft {
     let kind = ConditionType::ReplicationHealthy;
     let Some(view) = &observed.view else {
         return unknown(kind, observed.view_error.clone().unwrap_or_else(|| "no broker serves yet".to_owned()));
@@ -299,7 +299,7 @@ fn going(cluster: &Cluster, observed: &Observed, plan: &Plan) -> Option<String> 
     }
 }
 
-fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> Verdict {
+fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> ConditionDraft {
     let kind = ConditionType::ScaleComplete;
     if let Some(why) = scale_refused(plan, done) {
         return verdict(kind, false, Reason::ScaleDownRefused, why);
@@ -321,7 +321,7 @@ fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> Ve
     verdict(kind, false, Reason::ScalingUp, message)
 }
 
-fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, troubles: &[Trouble]) -> Verdict {
+fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, troubles: &[Trouble]) -> ConditionDraft {
     let kind = ConditionType::StorageReady;
     let worst = troubles.iter().find(|trouble| trouble.stalls).or_else(|| troubles.first());
     // No other condition reports that a volume disappears with its pod. That comes last in the message, because it may
@@ -364,19 +364,19 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
 
 /// Adds scrubbing's findings to the message, once. Any other reason is kept, because people and the operator rely on
 /// it, including for the repair.
-fn with_fault(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
+fn with_fault(storage: ConditionDraft, cluster: &Cluster, observed: &Observed) -> ConditionDraft {
     match scrubbing::found(cluster, observed).filter(|found| !storage.message.contains(found.as_str())) {
         Some(found) if storage.status == Some(true) => verdict(storage.kind, false, Reason::ScrubbingFoundFault, found),
-        Some(found) => Verdict { message: format!("{found}; besides, {}", storage.message), ..storage },
+        Some(found) => ConditionDraft { message: format!("{found}; besides, {}", storage.message), ..storage },
         None => storage,
     }
 }
 
 /// Ensures that other storage messages do not hide a nearly full volume. That comes first, because the rest may end
 /// with a command.
-fn with_filling(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
+fn with_filling(storage: ConditionDraft, cluster: &Cluster, observed: &Observed) -> ConditionDraft {
     match volumes::how_full(cluster, observed).filter(|_| storage.reason != Reason::VolumeFills) {
-        Some(full) => Verdict { message: format!("{full}; besides, {}", storage.message), ..storage },
+        Some(full) => ConditionDraft { message: format!("{full}; besides, {}", storage.message), ..storage },
         None => storage,
     }
 }
@@ -387,7 +387,7 @@ fn update(
     done: &Done,
     formation: Option<&FormationRecord>,
     awaited_claim: Option<&Trouble>,
-) -> Verdict {
+) -> ConditionDraft {
     let kind = ConditionType::UpdateComplete;
     let names = |brokers: &[u32]| {
         brokers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect::<Vec<_>>().join(", ")
@@ -473,7 +473,7 @@ fn update(
     verdict(kind, true, Reason::AllUpdated, "every broker runs what the spec asks for")
 }
 
-fn certificates(plan: &Plan) -> Verdict {
+fn certificates(plan: &Plan) -> ConditionDraft {
     let judged = &plan.certificates.judged;
     verdict(ConditionType::CertificatesValid, judged.valid, judged.reason, judged.message.clone())
 }
@@ -482,11 +482,11 @@ fn stalled(
     plan: &Plan,
     done: &Done,
     troubles: &[Trouble],
-    ready: &Verdict,
-    update: &Verdict,
-    storage: &Verdict,
+    ready: &ConditionDraft,
+    update: &ConditionDraft,
+    storage: &ConditionDraft,
     of_archives: Option<Trouble>,
-) -> Verdict {
+) -> ConditionDraft {
     let kind = ConditionType::Stalled;
     if matches!(plan.forming, Forming::DataLost(_) | Forming::Foreign(_)) || ready.reason == Reason::MostVolumesLost {
         return verdict(kind, true, ready.reason, ready.message.clone());
@@ -528,11 +528,11 @@ fn stalled(
 fn reconciling(
     cluster: &Cluster,
     done: &Done,
-    ready: &Verdict,
-    stalled: &Verdict,
-    others: [&Verdict; 4],
+    ready: &ConditionDraft,
+    stalled: &ConditionDraft,
+    others: [&ConditionDraft; 4],
     object_going: Option<Trouble>,
-) -> Verdict {
+) -> ConditionDraft {
     let kind = ConditionType::Reconciling;
     if cluster.paused {
         return verdict(kind, false, Reason::Paused, "spec.paused is true: nothing is changed until it is false");
