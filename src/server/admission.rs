@@ -12,8 +12,8 @@ use std::{
 
 use ferrymq_amqp::Complaints;
 use ferrymq_core::{
-    Broker, EventSender, Identity, Login, LoginRefused, Lost, MostPlaces, NoPlace, Place, Places, Refusal,
-    VirtualHostName, unless_lost,
+    Broker, ConnectionPermit, ConnectionPermits, EventSender, Identity, Login, LoginRefused, Lost, NoPermit,
+    PermitLimits, Refusal, VirtualHostName, unless_lost,
 };
 use tokio::{
     net::TcpStream,
@@ -24,8 +24,8 @@ use crate::descriptors::Descriptors;
 
 /// The limits on concurrent connections. One address may use half of the total, so that no client can lock all others
 /// out.
-const PLACES: MostPlaces =
-    MostPlaces { all: 20_000, of_one_address: 10_000, of_strangers: 2_000, patience: Duration::from_secs(2) };
+const PLACES: PermitLimits =
+    PermitLimits { all: 20_000, of_one_address: 10_000, of_strangers: 2_000, patience: Duration::from_secs(2) };
 /// How many refused clients are sent the reason at a time. Further ones are disconnected silently.
 const TOLD_AT_A_TIME: usize = 64;
 /// Roughly the memory that an unauthenticated client can tie up by stalling in a TLS handshake. No budget counts it.
@@ -39,24 +39,24 @@ const FOR_STRANGERS: u64 = 4;
 const LEAST_STRANGERS: usize = 64;
 
 /// Returns the connection limits of a broker that may use `memory` bytes.
-pub(crate) fn places(memory: u64, has_tls: bool) -> MostPlaces {
+pub(crate) fn places(memory: u64, has_tls: bool) -> PermitLimits {
     let each = if has_tls { UNREAD_BYTES + HANDSHAKE_BYTES } else { UNREAD_BYTES };
     let strangers = usize::try_from(memory / FOR_STRANGERS / each).unwrap_or(usize::MAX);
-    MostPlaces { of_strangers: strangers.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
+    PermitLimits { of_strangers: strangers.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
 }
 
 /// Admits or refuses client connections.
 pub(crate) struct Admission {
-    places: Places,
+    places: ConnectionPermits,
     descriptors: Descriptors,
     complaints: Complaints,
     told: Arc<Semaphore>,
 }
 
 impl Admission {
-    pub(crate) fn new(places: MostPlaces, descriptors: Descriptors) -> Self {
+    pub(crate) fn new(places: PermitLimits, descriptors: Descriptors) -> Self {
         let told = Arc::new(Semaphore::new(TOLD_AT_A_TIME));
-        Self { places: Places::new(places), descriptors, complaints: Complaints::default(), told }
+        Self { places: ConnectionPermits::new(places), descriptors, complaints: Complaints::default(), told }
     }
 
     /// Waits until another connection may be accepted.
@@ -73,9 +73,9 @@ impl Admission {
             }
             Err(why) => {
                 let advice = match why {
-                    NoPlace::FullOfAddress { .. } => "let its clients share connections",
-                    NoPlace::Full { .. } if is_room => "add brokers, or let clients share connections",
-                    NoPlace::Full { .. } => "raise the limit of open files (LimitNOFILE) of the container runtime",
+                    NoPermit::FullOfAddress { .. } => "let its clients share connections",
+                    NoPermit::Full { .. } if is_room => "add brokers, or let clients share connections",
+                    NoPermit::Full { .. } => "raise the limit of open files (LimitNOFILE) of the container runtime",
                 };
                 self.complaints.tell(&format!("clients are turned away: {why}; {advice}"));
                 let turn = self.told.clone().try_acquire_owned().ok()?;
@@ -151,10 +151,10 @@ impl<B> Door<B> {
 /// A client's permit, or its refusal.
 #[derive(Clone)]
 pub(crate) enum Entry {
-    Open(Arc<Place>),
+    Open(Arc<ConnectionPermit>),
     /// The reason for the refusal, and one of the slots for sending refusals, held until this one is sent.
     Closed {
-        why: NoPlace,
+        why: NoPermit,
         _turn: Arc<OwnedSemaphorePermit>,
     },
 }

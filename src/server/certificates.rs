@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::SystemTime};
 
 use ferrymq_admin_api::{CertificatePurpose, CertificateView, Configuration, Listener};
-use ferrymq_tls::{ClientSide, ClusterSide, Reloaded, ServerName, Side};
+use ferrymq_tls::{ClientTlsConfig, ClusterTlsConfig, Reloaded, ServerName, Side};
 use tokio::task::JoinSet;
 
 use crate::StartError;
@@ -11,9 +11,9 @@ use crate::StartError;
 /// The certificates of a broker. Cheap to clone; clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates {
-    cluster: Option<(Arc<Reloaded<ClusterSide>>, ServerName<'static>)>,
+    cluster: Option<(Arc<Reloaded<ClusterTlsConfig>>, ServerName<'static>)>,
     /// By directory: several listeners may share one.
-    clients: BTreeMap<PathBuf, Arc<Reloaded<ClientSide>>>,
+    clients: BTreeMap<PathBuf, Arc<Reloaded<ClientTlsConfig>>>,
 }
 
 impl Certificates {
@@ -38,12 +38,12 @@ impl Certificates {
     }
 
     /// Returns the TLS config for peer links and the admin API, and the name that its certificate is for.
-    pub(crate) fn cluster(&self) -> Option<(Arc<Reloaded<ClusterSide>>, ServerName<'static>)> {
+    pub(crate) fn cluster(&self) -> Option<(Arc<Reloaded<ClusterTlsConfig>>, ServerName<'static>)> {
         self.cluster.clone()
     }
 
     /// Returns the TLS config of `listener`, or `None` if it does not use TLS.
-    pub(crate) fn of(&self, listener: &Listener) -> Option<Arc<Reloaded<ClientSide>>> {
+    pub(crate) fn of(&self, listener: &Listener) -> Option<Arc<Reloaded<ClientTlsConfig>>> {
         self.clients.get(listener.tls.as_ref()?).cloned()
     }
 

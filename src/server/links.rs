@@ -4,8 +4,8 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use ferrymq_amqp::Complaints;
 use ferrymq_broker::{Accepting, Connecting, Listener, Lookup, Network, Stream, resolve};
-use ferrymq_core::{MostPlaces, Places, unless_lost};
-use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
+use ferrymq_core::{ConnectionPermits, PermitLimits, unless_lost};
+use ferrymq_tls::{AcceptError, ClusterTlsConfig, Reloaded, ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, split},
     net::{TcpListener, TcpStream},
@@ -17,13 +17,13 @@ use tokio::{
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// The limits on concurrent handshakes, in total and per address. Beyond them a new connection evicts another, so that
 /// unauthenticated connections cannot lock a broker out.
-const PLACES: MostPlaces =
-    MostPlaces { all: 64, of_one_address: 32, of_strangers: 64, patience: Duration::from_millis(100) };
+const PLACES: PermitLimits =
+    PermitLimits { all: 64, of_one_address: 32, of_strangers: 64, patience: Duration::from_millis(100) };
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Dials links over TLS.
 pub(crate) struct SecureNetwork {
-    pub(crate) side: Arc<Reloaded<ClusterSide>>,
+    pub(crate) side: Arc<Reloaded<ClusterTlsConfig>>,
     /// The name that the peer's certificate must have.
     pub(crate) name: ServerName<'static>,
     pub(crate) complaints: Arc<Complaints>,
@@ -62,7 +62,11 @@ pub(crate) struct SecureListener {
 
 impl SecureListener {
     /// Accepts until it is dropped.
-    pub(crate) fn new(listener: TcpListener, side: Arc<Reloaded<ClusterSide>>, complaints: Arc<Complaints>) -> Self {
+    pub(crate) fn new(
+        listener: TcpListener,
+        side: Arc<Reloaded<ClusterTlsConfig>>,
+        complaints: Arc<Complaints>,
+    ) -> Self {
         let (sender, accepted) = mpsc::channel(1);
         let mut task = JoinSet::new();
         task.spawn(accept_all(listener, side, complaints, sender));
@@ -84,11 +88,11 @@ impl Listener for SecureListener {
 
 async fn accept_all(
     listener: TcpListener,
-    side: Arc<Reloaded<ClusterSide>>,
+    side: Arc<Reloaded<ClusterTlsConfig>>,
     complaints: Arc<Complaints>,
     sender: mpsc::Sender<(Stream, String)>,
 ) {
-    let (places, mut handshakes) = (Places::new(PLACES), JoinSet::new());
+    let (places, mut handshakes) = (ConnectionPermits::new(PLACES), JoinSet::new());
     loop {
         tokio::select! {
             biased;
@@ -130,13 +134,13 @@ async fn accept_all(
     }
 }
 
-async fn accept(socket: TcpStream, side: &Reloaded<ClusterSide>) -> Result<Stream, AcceptError> {
+async fn accept(socket: TcpStream, side: &Reloaded<ClusterTlsConfig>) -> Result<Stream, AcceptError> {
     let side = current(side)?;
     socket.set_nodelay(true)?;
     Ok(stream(ferrymq_tls::accept(&side.links, socket, HANDSHAKE).await?))
 }
 
-fn current(side: &Reloaded<ClusterSide>) -> io::Result<Arc<ClusterSide>> {
+fn current(side: &Reloaded<ClusterTlsConfig>) -> io::Result<Arc<ClusterTlsConfig>> {
     side.current().ok_or_else(|| io::Error::other(side.problem().unwrap_or_else(|| "there is no certificate".into())))
 }
 

@@ -15,7 +15,7 @@ use std::{
 use ferrymq_admin_api::{Accepted, Lent};
 use ferrymq_amqp::Settings;
 use ferrymq_core::Broker;
-use ferrymq_tls::{AcceptError, ClientSide, Reloaded};
+use ferrymq_tls::{AcceptError, ClientTlsConfig, Reloaded};
 use rustix::net::sockopt;
 use tokio::{
     io::Interest,
@@ -44,7 +44,7 @@ const ASKED: u32 = 4;
 pub(crate) struct Secured {
     /// The listener's name.
     pub(crate) listener: String,
-    pub(crate) certificate: Arc<Reloaded<ClientSide>>,
+    pub(crate) certificate: Arc<Reloaded<ClientTlsConfig>>,
 }
 
 /// The connection counters of a listener.
@@ -231,7 +231,7 @@ async fn secured<B: Broker>(
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_core::MostPlaces;
+    use ferrymq_core::PermitLimits;
     use ferrymq_testkit::FakeBroker;
     use lapin::{Connection, ConnectionProperties};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -260,7 +260,7 @@ mod tests {
         let (mut socket, address) = listener.accept().await.unwrap();
         assert!(socket.write(&[0; 64 << 10]).await.unwrap() > 16 << 10);
         client.shutdown().await.unwrap();
-        let places = MostPlaces { all: 1, of_one_address: 1, of_strangers: 1, patience: Duration::ZERO };
+        let places = PermitLimits { all: 1, of_one_address: 1, of_strangers: 1, patience: Duration::ZERO };
         let (admission, (_stop, stop)) =
             (Arc::new(Admission::new(places, Descriptors::raise())), watch::channel(false));
         let clients =
@@ -330,7 +330,7 @@ mod tests {
     async fn strangers_keep_no_client_out_and_one_too_many_is_told_so() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let places = MostPlaces { all: 3, of_one_address: 3, of_strangers: 2, patience: Duration::ZERO };
+        let places = PermitLimits { all: 3, of_one_address: 3, of_strangers: 2, patience: Duration::ZERO };
         let admission = Arc::new(Admission::new(places, Descriptors::raise()));
         let (stop, stopped) = watch::channel(false);
         let clients = Clients { broker: FakeBroker::new(), settings: Arc::default(), admission, stop: stopped };

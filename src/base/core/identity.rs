@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::NoPlace;
+use crate::NoPermit;
 
 /// The credentials that a client logs in with.
 #[derive(Clone, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub enum LoginRefused {
     },
     /// A connection limit is reached.
     #[error("this broker takes no more connections: {0}; close some, connect to another broker, or try again later")]
-    NoPlace(#[from] NoPlace),
+    NoPermit(#[from] NoPermit),
     /// The node cannot check credentials right now.
     #[error("this broker cannot check passwords yet: {reason}; try again, or connect to another broker")]
     Unavailable {

@@ -21,7 +21,7 @@
 //! | `log.rs` | logs (streams): retention, and the start offset of a consumer |
 //! | `name.rs` | validated names |
 //! | `identity.rs` | a client's identity and permissions |
-//! | `places.rs` | [`Places`]: connection limits, and eviction of unauthenticated connections |
+//! | `permits.rs` | [`ConnectionPermits`]: connection limits, and eviction of unauthenticated connections |
 //! | `lately.rs` | [`Lately`]: rate-limits repeated log messages |
 //! | `refusal.rs` | refusals: the errors that requests return |
 //! | `room.rs` | decides when a collection shrinks its capacity |
@@ -40,7 +40,7 @@ mod log;
 mod memory;
 mod message;
 mod name;
-mod places;
+mod permits;
 mod refusal;
 mod room;
 mod transaction;
@@ -61,7 +61,7 @@ pub use log::{LogDeclaration, LogFilter, LogKey, LogPosition};
 pub use memory::{Memory, Share, Work};
 pub use message::{Message, Properties, PropertyFormat};
 pub use name::{ExchangeName, InvalidName, MAX_NAME_BYTES, QueueName, RoutingKey, VirtualHostName};
-pub use places::{Lost, MostPlaces, NoPlace, Place, Places, unless_lost};
+pub use permits::{ConnectionPermit, ConnectionPermits, Lost, NoPermit, PermitLimits, unless_lost};
 pub use refusal::{Kind, Refusal};
 pub use room::is_mostly_empty;
 pub use transaction::{Committed, Transaction};

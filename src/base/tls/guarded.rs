@@ -244,7 +244,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
     use super::*;
-    use crate::{Authority, ClientSide, Files, Identity, Side, Trust, Usage};
+    use crate::{Authority, ClientTlsConfig, Files, Identity, Side, Trust, Usage};
 
     type Client = tokio_rustls::client::TlsStream<DuplexStream>;
 
@@ -255,7 +255,7 @@ mod tests {
         let issued = authority.issue(&[name.to_owned()], Usage::BothEnds, now, hour).unwrap();
         let (certificate, key) = (issued.certificate.as_bytes().to_vec(), issued.key.as_bytes().to_vec());
         let identity = Identity::check(&Files { certificate, key, authorities: None }, now).unwrap();
-        let side = ClientSide::make(&identity, &()).unwrap();
+        let side = ClientTlsConfig::make(&identity, &()).unwrap();
         let mut trust = Trust::new(authority.pem().certificate.as_bytes(), name).unwrap();
         trust.client.enable_secret_extraction = true;
         let (near, far) = duplex(4 << 20);

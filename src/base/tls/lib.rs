@@ -16,7 +16,7 @@
 //! | `certificate.rs` | [`Certificate`]: a parsed certificate: names, validity period, issuer |
 //! | `identity.rs` | [`Identity`]: a validated certificate with its key and CAs |
 //! | `reloaded.rs` | [`Reloaded`]: reloads a certificate directory when its files change |
-//! | `sides.rs` | [`ClientSide`], [`ClusterSide`], [`Trust`]: TLS configurations |
+//! | `configs.rs` | [`ClientTlsConfig`], [`ClusterTlsConfig`], [`Trust`]: TLS configurations |
 //! | `accept.rs` | [`accept()`]: the server handshake, with a timeout and a clear error for plaintext clients |
 //! | `guarded.rs` | [`Guarded`]: closes an accepted connection that sends empty TLS records |
 //! | `peer.rs` | mutual TLS within a cluster: both ends present a certificate of this cluster |
@@ -28,24 +28,24 @@
 mod accept;
 mod authority;
 mod certificate;
+mod configs;
 mod files;
 mod guarded;
 mod identity;
 mod peer;
 mod provider;
 mod reloaded;
-mod sides;
 
 pub use accept::{AcceptError, accept};
 pub use authority::{Authority, AuthorityError, BACKDATED, Issued, Usage};
 pub use certificate::{Certificate, certificates, pem};
+pub use configs::{ClientTlsConfig, ClusterTlsConfig, Trust, TrustError};
 pub use files::{CA_FILE, CERTIFICATE_FILE, FileError, Files, KEY_FILE};
 pub use guarded::Guarded;
 pub use identity::{Identity, IdentityError};
 pub use provider::install;
 pub use reloaded::{LoadError, POLL, Reloaded, Side};
 pub use rustls::pki_types::ServerName;
-pub use sides::{ClientSide, ClusterSide, Trust, TrustError};
 pub use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The first byte of every TLS connection: the type of the record with the client's hello (RFC 8446, section 5.1). No

@@ -11,7 +11,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{Accepted, Lent, listen};
-use ferrymq_core::{MostPlaces, Places, unless_lost};
+use ferrymq_core::{ConnectionPermits, PermitLimits, unless_lost};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -90,7 +90,7 @@ async fn serve_answers(
 }
 
 async fn accept(listener: TcpListener, answer: impl Fn(&str) -> Answer + Clone + Send + 'static) {
-    let places = Places::new(MostPlaces::PROBED);
+    let places = ConnectionPermits::new(PermitLimits::PROBED);
     loop {
         places.until_welcome().await;
         let Ok((socket, address)) = listener.accept().await else {
@@ -167,7 +167,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let served = tokio::spawn(accept(listener, |_| Answer::text("200 OK", &"#".repeat(100_000))));
         let mut clients = Vec::new();
-        for _ in 0..=MostPlaces::PROBED.of_one_address {
+        for _ in 0..=PermitLimits::PROBED.of_one_address {
             let client = tokio::net::TcpSocket::new_v4().unwrap();
             client.set_recv_buffer_size(4096).unwrap();
             let mut client = client.connect(address).await.unwrap();

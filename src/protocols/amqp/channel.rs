@@ -15,7 +15,7 @@ use crate::{
     codec::{BasicCancel, BasicPublish, ChannelClose, Frame, FrameKind, Method},
     confirms::Confirms,
     counts::OpenChannel,
-    held::Held,
+    held::UnsettledDeliveries,
     keeping::Keeping,
     replies::ReplyConsumer,
     slots::Slots,
@@ -104,7 +104,7 @@ pub(crate) struct Channel {
     pub(crate) is_paused: bool,
     /// Deliveries held back because `shared_prefetch` is used up, or there is no memory to track them. Bounded by each
     /// consumer's window.
-    pub(crate) held: Held<Delivery>,
+    pub(crate) held: UnsettledDeliveries<Delivery>,
     pub(crate) unsettled: Unsettled,
     pub(crate) keeping: Keeping,
     pub(crate) last_delivery_tag: u64,

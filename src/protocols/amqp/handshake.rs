@@ -166,7 +166,7 @@ async fn log_in<B: Broker>(
         Ok(identity) => return Ok(Ok(identity)),
         Err(refused) => refused,
     };
-    if let LoginRefused::Unavailable { .. } | LoginRefused::NoPlace(_) = &refused {
+    if let LoginRefused::Unavailable { .. } | LoginRefused::NoPermit(_) = &refused {
         return Ok(Err(Exception::new(Code::ConnectionForced, refused.to_string())));
     }
     if settings.refused_logins.is_news(address, &refused.to_string()) {

@@ -7,7 +7,7 @@ use ferrymq_core::ConsumerId;
 /// Indexed by arrival order and by consumer. Thousands of consumers may be removed at once, and each removal touches
 /// only its own deliveries.
 #[derive(Debug)]
-pub(crate) struct Held<D> {
+pub(crate) struct UnsettledDeliveries<D> {
     last: u64,
     by_turn: BTreeMap<u64, (ConsumerId, D)>,
     turns: BTreeSet<(ConsumerId, u64)>,
@@ -18,13 +18,13 @@ pub(crate) struct Held<D> {
     looks: u32,
 }
 
-impl<D> Default for Held<D> {
+impl<D> Default for UnsettledDeliveries<D> {
     fn default() -> Self {
         Self { last: 0, by_turn: BTreeMap::new(), turns: BTreeSet::new(), places: BTreeMap::new(), looks: 0 }
     }
 }
 
-impl<D> Held<D> {
+impl<D> UnsettledDeliveries<D> {
     pub(crate) fn len(&self) -> usize {
         self.by_turn.len()
     }
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn each_of_many_consumers_takes_its_own_and_the_rest_stays_in_order() {
-        let mut held = Held::default();
+        let mut held = UnsettledDeliveries::default();
         for round in 0..3_u8 {
             (0..10_000).for_each(|consumer| held.put(ConsumerId(consumer), vec![round]));
         }

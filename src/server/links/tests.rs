@@ -13,7 +13,7 @@ fn authority() -> Authority {
 }
 
 /// The files of a broker, of this authority.
-fn side(authority: &Authority) -> (TempDir, Arc<Reloaded<ClusterSide>>) {
+fn side(authority: &Authority) -> (TempDir, Arc<Reloaded<ClusterTlsConfig>>) {
     let directory = tempfile::tempdir().unwrap();
     let made =
         authority.issue(&[NAME.to_owned()], Usage::BothEnds, SystemTime::now(), Duration::from_secs(600)).unwrap();
@@ -30,13 +30,13 @@ fn name() -> ServerName<'static> {
     ServerName::try_from(NAME).unwrap()
 }
 
-async fn listening(side: &Arc<Reloaded<ClusterSide>>) -> (SecureListener, String) {
+async fn listening(side: &Arc<Reloaded<ClusterTlsConfig>>) -> (SecureListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (SecureListener::new(listener, side.clone(), Arc::default()), address)
 }
 
-fn network(side: &Arc<Reloaded<ClusterSide>>) -> SecureNetwork {
+fn network(side: &Arc<Reloaded<ClusterTlsConfig>>) -> SecureNetwork {
     SecureNetwork { side: side.clone(), name: name(), complaints: Arc::default() }
 }
 

@@ -11,7 +11,7 @@ use tokio::{
 
 use crate::{
     error::{BenchError, Broken},
-    link::{CHANNEL, Link, Notice, notice},
+    link::{AmqpClient, CHANNEL, Notice, notice},
     measures::Measures,
     scan::{self, Deliver},
     shared::{Attempts, Phase, Shared},
@@ -117,7 +117,7 @@ impl Consumer {
         }
     }
 
-    async fn prepare(&mut self, link: &mut Link) -> Result<(), Broken> {
+    async fn prepare(&mut self, link: &mut AmqpClient) -> Result<(), Broken> {
         (self.reading, self.unacknowledged) = (Reading::Nothing, 0);
         if self.acknowledges() && self.orders.prefetch > 0 {
             let qos = BasicQos { prefetch_size: 0, prefetch_count: self.orders.prefetch, global: false };
@@ -134,7 +134,7 @@ impl Consumer {
         Ok(())
     }
 
-    async fn consume(&mut self, link: &mut Link) -> Result<(), Broken> {
+    async fn consume(&mut self, link: &mut AmqpClient) -> Result<(), Broken> {
         let mut idle_at = Instant::now();
         loop {
             let phase = *self.phase.borrow_and_update();
@@ -166,7 +166,7 @@ impl Consumer {
     }
 
     /// Reads messages, and what else comes.
-    fn take(&mut self, link: &mut Link) -> Result<(), Broken> {
+    fn take(&mut self, link: &mut AmqpClient) -> Result<(), Broken> {
         let now = self.shared.now();
         let shared = Arc::clone(&self.shared);
         let mut measures = shared.measures();
@@ -232,7 +232,7 @@ impl Consumer {
     }
 
     /// Acknowledges all that was received.
-    fn acknowledge(&mut self, link: &mut Link) {
+    fn acknowledge(&mut self, link: &mut AmqpClient) {
         if self.unacknowledged > 0 {
             link.put(CHANNEL, BasicAck { delivery_tag: self.last, multiple: true });
             self.unacknowledged = 0;

@@ -31,7 +31,7 @@ const CLOSE: Duration = Duration::from_secs(5);
 
 /// An open connection with an open channel.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct AmqpClient {
     /// Where it leads, without the password.
     pub(crate) name: String,
     socket: TcpStream,
@@ -46,7 +46,7 @@ pub(crate) struct Link {
     last_written: Instant,
 }
 
-impl Link {
+impl AmqpClient {
     /// Connects, logs in, opens the channel.
     pub(crate) async fn connect(uri: &Uri) -> Result<Self, Broken> {
         timeout(Duration::from_secs(ANSWER_SECONDS), Self::connect_in_any_time(uri))

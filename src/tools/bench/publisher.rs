@@ -12,7 +12,7 @@ use tokio::{
 use crate::{
     delays,
     error::{BenchError, Broken},
-    link::{CHANNEL, Link, Notice, notice},
+    link::{AmqpClient, CHANNEL, Notice, notice},
     scan,
     schedule::Schedule,
     shared::{Attempts, Phase, Shared},
@@ -118,7 +118,7 @@ impl Publisher {
         Ok(())
     }
 
-    async fn reopen(&mut self) -> Option<Link> {
+    async fn reopen(&mut self) -> Option<AmqpClient> {
         loop {
             let phase = *self.phase.borrow();
             if self.is_done(phase) {
@@ -132,7 +132,7 @@ impl Publisher {
         }
     }
 
-    async fn prepare(&mut self, link: &mut Link) -> Result<(), Broken> {
+    async fn prepare(&mut self, link: &mut AmqpClient) -> Result<(), Broken> {
         self.train = Train::new(self.orders.shape, &self.orders.queues[0], link.frame_max);
         if !self.has_confirms() {
             return Ok(());
@@ -146,7 +146,7 @@ impl Publisher {
         }
     }
 
-    async fn publish(&mut self, link: &mut Link) -> Result<Ended, Broken> {
+    async fn publish(&mut self, link: &mut AmqpClient) -> Result<Ended, Broken> {
         loop {
             let phase = *self.phase.borrow_and_update();
             let read = link.read()?;
@@ -180,7 +180,7 @@ impl Publisher {
     }
 
     /// Reads confirms, and what else comes.
-    fn take(&mut self, link: &mut Link) -> Result<(), Broken> {
+    fn take(&mut self, link: &mut AmqpClient) -> Result<(), Broken> {
         let now = self.shared.now();
         let mut measures = self.shared.measures();
         let measures = &mut *measures;
@@ -224,7 +224,7 @@ impl Publisher {
     }
 
     /// Publishes what may be published now.
-    fn fill(&mut self, link: &Link, phase: Phase) {
+    fn fill(&mut self, link: &AmqpClient, phase: Phase) {
         let (start, stop) = match phase {
             Phase::Running { start } => (start, None),
             Phase::Settling { start, stop } => (start, Some(stop)),
@@ -268,7 +268,7 @@ impl Publisher {
     }
 
     /// Commits a transaction once it is full, or nothing more is to be published.
-    fn commit(&mut self, link: &mut Link, phase: Phase) {
+    fn commit(&mut self, link: &mut AmqpClient, phase: Phase) {
         let is_open = self.orders.is_transactional && !self.is_committing && self.unconfirmed.count() > 0;
         if is_open && (self.unconfirmed.room() == 0 || self.left() == 0 || phase.stop().is_some()) {
             link.put(CHANNEL, TxCommit {});
@@ -291,7 +291,7 @@ impl Publisher {
     }
 
     /// Writes what the socket takes. Whether it took anything.
-    fn write(&mut self, link: &mut Link) -> Result<bool, Broken> {
+    fn write(&mut self, link: &mut AmqpClient) -> Result<bool, Broken> {
         let mut wrote = false;
         while !self.train.pending().is_empty() {
             match link.write(self.train.pending())? {

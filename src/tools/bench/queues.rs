@@ -18,7 +18,7 @@ use tokio::{
 use crate::{
     delays,
     error::{BenchError, Broken},
-    link::Link,
+    link::AmqpClient,
     measures::Quantiles,
     shared::{Attempts, Phase, Shared},
     uri::Uri,
@@ -63,7 +63,7 @@ pub(crate) enum Task {
 }
 
 impl Task {
-    async fn run(&self, link: &mut Link, name: &str) -> Result<(), Broken> {
+    async fn run(&self, link: &mut AmqpClient, name: &str) -> Result<(), Broken> {
         let queue = name.into();
         let method: Method = match self {
             Self::Declare(arguments) => {

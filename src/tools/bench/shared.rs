@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     error::{BenchError, Broken},
-    link::Link,
+    link::AmqpClient,
     measures::Measures,
     uri::Uri,
 };
@@ -166,19 +166,19 @@ impl Shared {
     /// # Errors
     ///
     /// [`BenchError::Broken`] where it cannot be opened.
-    pub(crate) async fn connect(&self, attempts: &mut Attempts) -> Result<Link, BenchError> {
+    pub(crate) async fn connect(&self, attempts: &mut Attempts) -> Result<AmqpClient, BenchError> {
         let uri = attempts.uri(&self.uris);
         self.try_connect(uri).await.map_err(|broken| broken.at(uri.to_string()))
     }
 
-    async fn try_connect(&self, uri: &Uri) -> Result<Link, Broken> {
+    async fn try_connect(&self, uri: &Uri) -> Result<AmqpClient, Broken> {
         // It is never closed.
         let _permit = self.logins.acquire().await;
-        Link::connect(uri).await
+        AmqpClient::connect(uri).await
     }
 
     /// Opens a connection again that broke, at one broker after the other. None where the run ends meanwhile.
-    pub(crate) async fn reconnect(&self, attempts: &mut Attempts) -> Option<Link> {
+    pub(crate) async fn reconnect(&self, attempts: &mut Attempts) -> Option<AmqpClient> {
         let mut phase = self.phase();
         let link = async {
             loop {

@@ -4,8 +4,8 @@ use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
 use ferrymq_admin_api::{Accepted, AdminPort, Lent};
-use ferrymq_core::{Lately, MostPlaces, Places, unless_lost};
-use ferrymq_tls::{ClusterSide, Reloaded};
+use ferrymq_core::{ConnectionPermits, Lately, PermitLimits, unless_lost};
+use ferrymq_tls::{ClusterTlsConfig, Reloaded};
 use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -29,7 +29,7 @@ use crate::{
 /// calls in flight to one broker, plus idle connections. Presenting the token does not secure a permit: the operator's
 /// calls arrive together, before they can present it, and behind a mesh proxy the kubelet's probes may have the same
 /// address.
-const ADMIN_PLACES: MostPlaces = MostPlaces { of_one_address: MostPlaces::PROBED.all, ..MostPlaces::PROBED };
+const ADMIN_PLACES: PermitLimits = PermitLimits { of_one_address: PermitLimits::PROBED.all, ..PermitLimits::PROBED };
 
 /// The longest that a client may take to send the head of a request, and that a connection may be idle.
 const HEAD_LIMIT: Duration = Duration::from_secs(30);
@@ -56,7 +56,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// to two seconds to finish.
 pub async fn serve<P: AdminPort>(
     listener: TcpListener,
-    tls: Option<Arc<Reloaded<ClusterSide>>>,
+    tls: Option<Arc<Reloaded<ClusterTlsConfig>>>,
     port: P,
     token: Token,
     shutdown: impl Future<Output = ()> + Send,
@@ -66,17 +66,17 @@ pub async fn serve<P: AdminPort>(
 
 /// Serves this node's metrics, without TLS or authentication, until `shutdown` completes.
 pub async fn serve_metrics<M: MetricsPort>(listener: TcpListener, port: M, shutdown: impl Future<Output = ()> + Send) {
-    accept(listener, MostPlaces::PROBED, None, metrics::router(port), shutdown).await;
+    accept(listener, PermitLimits::PROBED, None, metrics::router(port), shutdown).await;
 }
 
 async fn accept(
     listener: TcpListener,
-    most: MostPlaces,
-    tls: Option<Arc<Reloaded<ClusterSide>>>,
+    most: PermitLimits,
+    tls: Option<Arc<Reloaded<ClusterTlsConfig>>>,
     app: Router,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    let places = Places::new(most);
+    let places = ConnectionPermits::new(most);
     let lately = Arc::new(Lately::default());
     let (stop, stopping) = watch::channel(());
     let mut tasks = JoinSet::new();
@@ -134,7 +134,7 @@ async fn accept(
 /// Serves one connection over TLS.
 async fn secured(
     stream: Lent,
-    tls: &Reloaded<ClusterSide>,
+    tls: &Reloaded<ClusterTlsConfig>,
     app: Router,
     mut stopping: watch::Receiver<()>,
     lately: &Lately,

@@ -400,7 +400,7 @@ async fn a_slow_client_gets_all_of_a_page_and_one_that_loses_its_place_leaves_no
     let address = listener.local_addr().unwrap();
     let served = tokio::spawn(serve_metrics(listener, Large, std::future::pending()));
     let mut clients = Vec::new();
-    for _ in 0..=ferrymq_core::MostPlaces::PROBED.of_one_address {
+    for _ in 0..=ferrymq_core::PermitLimits::PROBED.of_one_address {
         let client = tokio::net::TcpSocket::new_v4().unwrap();
         client.set_recv_buffer_size(4096).unwrap();
         let mut client = client.connect(address).await.unwrap();

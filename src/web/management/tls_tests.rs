@@ -3,7 +3,9 @@
 use std::{fs, time::SystemTime};
 
 use ferrymq_admin_api::{CallError, Client};
-use ferrymq_tls::{Authority, CA_FILE, CERTIFICATE_FILE, ClusterSide, KEY_FILE, Reloaded, ServerName, Trust, Usage};
+use ferrymq_tls::{
+    Authority, CA_FILE, CERTIFICATE_FILE, ClusterTlsConfig, KEY_FILE, Reloaded, ServerName, Trust, Usage,
+};
 use tokio::net::TcpListener;
 
 use crate::{Token, fake::FakeNode, serve};
@@ -28,7 +30,7 @@ async fn served(authority: &Authority) -> u16 {
     {
         fs::write(directory.path().join(file), text).unwrap();
     }
-    let side = Reloaded::<ClusterSide>::load(directory.path(), ServerName::try_from(NAME).unwrap()).unwrap();
+    let side = Reloaded::<ClusterTlsConfig>::load(directory.path(), ServerName::try_from(NAME).unwrap()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let token = Token::new("secret").unwrap();

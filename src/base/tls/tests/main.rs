@@ -10,8 +10,8 @@ use std::{
 };
 
 use ferrymq_tls::{
-    Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, ClientSide, ClusterSide, Files, Identity,
-    IdentityError, Issued, KEY_FILE, POLL, Reloaded, ServerName, Trust, Usage,
+    Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, ClientTlsConfig, ClusterTlsConfig, Files,
+    Identity, IdentityError, Issued, KEY_FILE, POLL, Reloaded, ServerName, Trust, Usage,
 };
 use rustls::{ClientConfig, HandshakeKind, client::Resumption};
 use tempfile::TempDir;
@@ -57,7 +57,7 @@ fn mounted(issued: &Issued, trusted: &Authority) -> TempDir {
     directory
 }
 
-fn cluster_side(issued: &Issued, trusted: &Authority) -> (TempDir, Arc<Reloaded<ClusterSide>>) {
+fn cluster_side(issued: &Issued, trusted: &Authority) -> (TempDir, Arc<Reloaded<ClusterTlsConfig>>) {
     let directory = mounted(issued, trusted);
     let name = ServerName::try_from(NAME).unwrap();
     let side = Reloaded::load(directory.path(), name).unwrap();
@@ -66,8 +66,8 @@ fn cluster_side(issued: &Issued, trusted: &Authority) -> (TempDir, Arc<Reloaded<
 
 /// A link from one broker to another: what both say of it, the one who accepts first.
 async fn linked(
-    accepts: &Reloaded<ClusterSide>,
-    dials: &Reloaded<ClusterSide>,
+    accepts: &Reloaded<ClusterTlsConfig>,
+    dials: &Reloaded<ClusterTlsConfig>,
 ) -> (Result<(), String>, Result<(), String>) {
     let (near, far) = duplex(1 << 16);
     let (accepts, dials) = (accepts.current().unwrap(), dials.current().unwrap());
@@ -180,16 +180,16 @@ fn an_empty_file_of_authorities_does_for_clients_and_not_for_links() {
     let authority = authority();
     let directory = mounted(&issued(&authority, NAME), &authority);
     fs::write(directory.path().join("..1").join(CA_FILE), "").unwrap();
-    assert_eq!(Reloaded::<ClientSide>::open(directory.path(), ()).problem(), None);
-    assert!(Reloaded::<ClusterSide>::load(directory.path(), ServerName::try_from(NAME).unwrap()).is_err());
+    assert_eq!(Reloaded::<ClientTlsConfig>::open(directory.path(), ()).problem(), None);
+    assert!(Reloaded::<ClusterTlsConfig>::load(directory.path(), ServerName::try_from(NAME).unwrap()).is_err());
 }
 
 #[test]
 fn a_directory_that_is_not_there_names_the_file() {
     let directory = tempfile::tempdir().unwrap();
-    let error = Reloaded::<ClientSide>::load(directory.path(), ()).err().unwrap().to_string();
+    let error = Reloaded::<ClientTlsConfig>::load(directory.path(), ()).err().unwrap().to_string();
     assert!(error.contains("tls.crt"), "{error}");
-    assert!(Reloaded::<ClientSide>::open(directory.path(), ()).current().is_none());
+    assert!(Reloaded::<ClientTlsConfig>::open(directory.path(), ()).current().is_none());
 }
 
 #[tokio::test]
@@ -277,7 +277,7 @@ async fn echo(mut socket: tokio_rustls::server::TlsStream<DuplexStream>) {
 
 /// The serial number that a new connection is shown; the connection with it.
 async fn connect(
-    side: &Reloaded<ClientSide>,
+    side: &Reloaded<ClientTlsConfig>,
     trust: &Trust,
 ) -> (String, tokio_rustls::client::TlsStream<DuplexStream>) {
     let (near, far) = duplex(1 << 16);
@@ -301,7 +301,7 @@ async fn a_new_certificate_is_shown_to_new_connections_and_drops_none() {
     let (first, second) = (issued(&authority, NAME), issued(&authority, NAME));
     let serial = |issued: &Issued| Certificate::read_pem(issued.certificate.as_bytes()).unwrap().serial;
     let directory = mounted(&first, &authority);
-    let side = Reloaded::<ClientSide>::load(directory.path(), ()).unwrap();
+    let side = Reloaded::<ClientTlsConfig>::load(directory.path(), ()).unwrap();
     let kept_up = tokio::spawn(side.clone().keep_up());
     let trust = Trust::new(authority.pem().certificate.as_bytes(), NAME).unwrap();
     let (shown, mut old) = connect(&side, &trust).await;
@@ -323,7 +323,7 @@ async fn a_bad_new_file_is_told_and_the_old_certificate_goes_on() {
     let authority = authority();
     let (first, second) = (issued(&authority, NAME), issued(&authority, NAME));
     let directory = mounted(&first, &authority);
-    let side = Reloaded::<ClientSide>::load(directory.path(), ()).unwrap();
+    let side = Reloaded::<ClientTlsConfig>::load(directory.path(), ()).unwrap();
     let kept_up = tokio::spawn(side.clone().keep_up());
     let trust = Trust::new(authority.pem().certificate.as_bytes(), NAME).unwrap();
     // The key of another certificate.

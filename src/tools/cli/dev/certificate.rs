@@ -7,7 +7,7 @@ use ferrymq_tls::{
     Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, Files, Identity, KEY_FILE, Usage,
 };
 
-use super::place::{DataDirectory, PlaceError};
+use super::data_directory::{DataDirectory, PlaceError};
 
 /// The folder of the certificate.
 const FOLDER: &str = "tls";

@@ -16,7 +16,7 @@
 //! | `desired.rs` | what the file asks for; what of it cannot be done while the cluster runs |
 //! | `watch.rs` | the file, and when it was saved anew |
 //! | `ports.rs` | where each broker listens |
-//! | `place.rs` | the data directory: one owner, files that are whole or not there |
+//! | `data_directory.rs` | the data directory: one owner, files that are whole or not there |
 //! | `certificate.rs` | the certificate of listeners with TLS |
 //! | `launch.rs` | [`Launch`]: how brokers are started, which is another crate's matter |
 //! | `crew.rs` | the brokers that run, and how all of them stop |
@@ -34,10 +34,10 @@ mod arguments;
 mod certificate;
 mod conditions;
 mod crew;
+mod data_directory;
 mod desired;
 mod formation;
 mod launch;
-mod place;
 mod ports;
 mod reconciler;
 mod report;
@@ -52,10 +52,10 @@ mod tests;
 
 pub use arguments::Arguments;
 pub use certificate::CertificateError;
+pub(crate) use data_directory::DataDirectory;
+pub use data_directory::PlaceError;
 pub use desired::DesiredError;
 pub(crate) use formation::Record;
 pub use launch::{Launch, LaunchedBroker};
-pub(crate) use place::DataDirectory;
-pub use place::PlaceError;
 pub use ports::PortError;
 pub use run::{DevError, asked_to_stop, run};

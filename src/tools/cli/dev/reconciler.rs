@@ -14,9 +14,9 @@ use tokio::task::JoinSet;
 
 use super::{
     conditions::{self, Condition},
+    data_directory::{DataDirectory, PlaceError},
     desired::Desired,
     formation::{self, Record, Step},
-    place::{DataDirectory, PlaceError},
     topics::{self, Declared},
     users::Users,
     virtual_hosts::VirtualHosts,

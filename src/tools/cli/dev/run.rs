@@ -14,9 +14,9 @@ use ferrymq_api::ListenerProtocol;
 use super::{
     Arguments, CertificateError, DesiredError, Launch, PlaceError, PortError, certificate,
     crew::Crew,
+    data_directory::DataDirectory,
     desired::{self, Desired},
     formation::Record,
-    place::DataDirectory,
     ports::Ports,
     reconciler::{Reconciler, Seen},
     report::{BrokerLine, Report},

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{
     conditions::Condition,
-    place::{DataDirectory, PlaceError},
+    data_directory::{DataDirectory, PlaceError},
     reconciler::refusal,
     topics::owner_uid,
 };

@@ -7,7 +7,7 @@ use ferrymq_api::{ConditionType, Reason};
 
 use super::{
     conditions::{self, Condition},
-    place::{DataDirectory, PlaceError},
+    data_directory::{DataDirectory, PlaceError},
     reconciler::{TRY_AGAIN, refusal},
 };
 

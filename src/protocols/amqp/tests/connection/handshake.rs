@@ -11,7 +11,7 @@ use ferrymq_amqp::{
     },
 };
 use ferrymq_core::{
-    Broker, Confirmation, EventSender, Identity, Login, LoginRefused, NoPlace, Refusal, VirtualHostName,
+    Broker, Confirmation, EventSender, Identity, Login, LoginRefused, NoPermit, Refusal, VirtualHostName,
 };
 use ferrymq_testkit::FakeBroker;
 use tokio::{
@@ -152,7 +152,7 @@ async fn a_wrong_password_closes_the_socket_of_who_does_not() {
 #[tokio::test(start_paused = true)]
 async fn who_is_refused_only_for_now_is_told_at_open() {
     let unavailable = LoginRefused::Unavailable { reason: "it starts".into() };
-    for refused in [unavailable, LoginRefused::NoPlace(NoPlace::Full { taken: 3 })] {
+    for refused in [unavailable, LoginRefused::NoPermit(NoPermit::Full { taken: 3 })] {
         let text = format!("CONNECTION_FORCED - {refused}");
         let mut client = Refusing(Some(refused)).client().await;
         client.tune(0, 0, 0).await;
@@ -163,7 +163,7 @@ async fn who_is_refused_only_for_now_is_told_at_open() {
 #[tokio::test(start_paused = true)]
 async fn who_is_refused_only_for_now_has_no_more_time_than_any_handshake() {
     let start = Instant::now();
-    let mut client = Refusing(Some(LoginRefused::NoPlace(NoPlace::Full { taken: 3 }))).client().await;
+    let mut client = Refusing(Some(LoginRefused::NoPermit(NoPermit::Full { taken: 3 }))).client().await;
     assert!(matches!(client.method(0).await, Method::ConnectionTune(_)));
     client.socket_closed().await;
     assert_eq!(start.elapsed().as_secs(), 10);

@@ -6,7 +6,7 @@ use super::{
     BackupError,
     clusters::{self, ArchivedCluster},
     findings::Finding,
-    reach::{self, Reach},
+    recovery_window::{self, RecoveryWindow},
     times,
 };
 use crate::{ctl::Answer, table::Table};
@@ -40,7 +40,7 @@ async fn of_cluster(cluster: &ArchivedCluster, older: bool) -> Result<(String, b
         }
     }
     backups.sort_by_key(|backup| backup.began_at);
-    let reach = match reach::of_cluster(archive).await {
+    let reach = match recovery_window::of_cluster(archive).await {
         Ok(reach) => Some(reach),
         Err(error) => {
             problems.push(Finding::of("", error)?.to_string());
@@ -80,7 +80,7 @@ fn table(backups: &[Backup]) -> String {
 }
 
 /// Describes the recovery window, one sentence per line.
-fn moments(reach: &Reach) -> String {
+fn moments(reach: &RecoveryWindow) -> String {
     let mut text = match (reach.never.first(), reach.last) {
         (Some(shard), _) => {
             return format!(
@@ -109,23 +109,23 @@ fn moments(reach: &Reach) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::reach::TimeGap, *};
+    use super::{super::recovery_window::TimeGap, *};
 
     #[test]
     fn what_can_be_restored_is_said_with_its_gaps() {
         let gap = TimeGap { shard: 3, from: Some(1_700_000_001_000), to: Some(1_700_000_002_000) };
-        let reach = Reach {
+        let reach = RecoveryWindow {
             after: Some(1_700_000_000_000),
             last: Some(1_700_000_009_000),
             gaps: vec![gap],
-            ..Reach::default()
+            ..RecoveryWindow::default()
         };
         assert_eq!(
             moments(&reach),
             "to any moment after 2023-11-14T22:13:20Z (--time); the last entry is of 2023-11-14T22:13:29Z\n\
              but to none between 2023-11-14T22:13:21Z and 2023-11-14T22:13:22Z: the log of shard 3 has a gap there\n"
         );
-        let never = Reach { never: vec![3], ..reach };
+        let never = RecoveryWindow { never: vec![3], ..reach };
         assert!(moments(&never).starts_with("to no moment: shard 3 has neither"));
     }
 }

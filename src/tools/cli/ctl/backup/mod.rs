@@ -2,9 +2,9 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `arguments.rs`, `place.rs` | what is typed; which archive that is |
+//! | `arguments.rs`, `location.rs` | what is typed; which archive that is |
 //! | `clusters.rs` | the clusters in an archive |
-//! | `list.rs`, `reach.rs` | their backups; to which moments they can be restored |
+//! | `list.rs`, `recovery_window.rs` | their backups; to which moments they can be restored |
 //! | `inspect.rs` | what a backup is made of |
 //! | `verify.rs`, `checker.rs`, `joined.rs`, `findings.rs` | every object is read; the log goes on without a hole; what is wrong |
 //! | `times.rs` | moments, as they are typed and shown |
@@ -19,8 +19,8 @@ mod findings;
 mod inspect;
 mod joined;
 mod list;
-mod place;
-mod reach;
+mod location;
+mod recovery_window;
 mod times;
 mod verify;
 
@@ -34,7 +34,7 @@ pub use times::Moment;
 
 pub(super) use self::{
     clusters::{ArchivedCluster, has_backup, one},
-    place::configuration,
+    location::configuration,
     times::{parse, shown},
 };
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{
     ImportError,
-    link::Link,
+    link::AmqpClient,
     plan::{NewBinding, NewExchange, NewQueue, Plan},
 };
 
@@ -18,7 +18,7 @@ use super::{
 /// # Errors
 ///
 /// Fails if FerryMQ refuses one, for example because it exists with other arguments, or if the connection is lost.
-pub(super) async fn declare(to: &Link, plan: &Plan) -> Result<(), ImportError> {
+pub(super) async fn declare(to: &AmqpClient, plan: &Plan) -> Result<(), ImportError> {
     let channel = to.channel().await?;
     // FerryMQ's error text names the argument that differs.
     let refused = |what: String, error: lapin::Error| match to.fault(&what, &error) {

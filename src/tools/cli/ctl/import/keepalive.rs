@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::{ImportError, link::Link, plan::Plan, side::Endpoint};
+use super::{ImportError, link::AmqpClient, plan::Plan, side::Endpoint};
 
 /// Periodically uses the queues that can expire, until the result is dropped.
 pub(super) fn start(side: &Endpoint, patience: Duration, plan: &Plan) -> JoinSet<()> {
@@ -30,7 +30,7 @@ async fn keep_using(
     queues: &[String],
     pause: Duration,
 ) -> Result<(), ImportError> {
-    let link = Link::connect(side, patience).await?;
+    let link = AmqpClient::connect(side, patience).await?;
     let mut channel = link.channel().await?;
     loop {
         tokio::time::sleep(pause).await;

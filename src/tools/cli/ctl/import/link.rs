@@ -37,7 +37,7 @@ impl Count {
 }
 
 /// An open connection.
-pub(super) struct Link {
+pub(super) struct AmqpClient {
     pub(super) side: Side,
     pub(super) patience: Duration,
     connection: Connection,
@@ -45,7 +45,7 @@ pub(super) struct Link {
     _lock_consumer: Option<(Consumer, Channel)>,
 }
 
-impl Link {
+impl AmqpClient {
     /// Opens a connection and acquires the lock.
     ///
     /// # Errors

@@ -1,15 +1,15 @@
 //! The connections to both sides.
 
-use super::{Errand, ImportError, link::Link, side::Side};
+use super::{Errand, ImportError, link::AmqpClient, side::Side};
 
 /// The connections that are currently open.
 #[derive(Default)]
-pub(super) struct Links {
-    from: Option<Link>,
-    to: Option<Link>,
+pub(super) struct AmqpClients {
+    from: Option<AmqpClient>,
+    to: Option<AmqpClient>,
 }
 
-impl Links {
+impl AmqpClients {
     /// Opens the connections that are not open.
     ///
     /// # Errors
@@ -17,10 +17,10 @@ impl Links {
     /// Fails if a connection cannot be opened.
     pub(super) async fn open(&mut self, errand: &Errand) -> Result<(), ImportError> {
         if self.from.is_none() {
-            self.from = Some(Link::open(&errand.from, errand.patience).await?);
+            self.from = Some(AmqpClient::open(&errand.from, errand.patience).await?);
         }
         if self.to.is_none() {
-            self.to = Some(Link::open(&errand.to, errand.patience).await?);
+            self.to = Some(AmqpClient::open(&errand.to, errand.patience).await?);
         }
         Ok(())
     }
@@ -28,7 +28,7 @@ impl Links {
     /// # Errors
     ///
     /// Fails if a connection is not open.
-    pub(super) fn both(&self) -> Result<(&Link, &Link), ImportError> {
+    pub(super) fn both(&self) -> Result<(&AmqpClient, &AmqpClient), ImportError> {
         let not_open = |side| ImportError::Lost { side, reason: "its connection is not open".to_owned() };
         let from = self.from.as_ref().ok_or_else(|| not_open(Side::RabbitMq))?;
         let to = self.to.as_ref().ok_or_else(|| not_open(Side::FerryMq))?;

@@ -69,15 +69,15 @@ pub use side::Side;
 
 use self::{
     admin::AdminApi,
-    link::{Count, Link},
-    links::Links,
+    link::{AmqpClient, Count},
+    links::AmqpClients,
     management::Management,
     plan::{Left, NewQueue, Plan},
     progress::Progress,
     report::Row,
     rules::Rules,
     side::Endpoint,
-    state::{Folder, Move, Reached},
+    state::{Folder, Move, QueueProgress},
     totals::Totals,
     walk::{CUT_SHORT, NOT_READ, walk},
 };
@@ -160,7 +160,7 @@ pub(super) async fn run(arguments: &ImportArguments, admin: Option<Client>) -> R
     if let Some(warning) = warning {
         errand.progress.say(&warning);
     }
-    let mut links = Links::default();
+    let mut links = AmqpClients::default();
     let _keepalive = [&errand.from, &errand.to].map(|side| keepalive::start(side, errand.patience, &plan));
     define(&errand, &mut links, &mut plan).await?;
     if arguments.definitions_only {
@@ -178,7 +178,7 @@ pub(super) async fn run(arguments: &ImportArguments, admin: Option<Client>) -> R
 }
 
 /// Connects and creates everything in `plan`, so that dead-letter routes exist before any message is moved.
-async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(), ImportError> {
+async fn define(errand: &Errand, links: &mut AmqpClients, plan: &mut Plan) -> Result<(), ImportError> {
     let Some(admin) = &errand.admin else {
         links.open(errand).await?;
         return declare::declare(links.both()?.1, plan).await;
@@ -199,7 +199,7 @@ async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(
 /// the whole virtual host, records in it the queues that have messages and were not moved.
 async fn messages(
     errand: &Errand,
-    links: &mut Links,
+    links: &mut AmqpClients,
     totals: &mut Totals,
     plan: &mut Plan,
     is_whole: bool,
@@ -251,19 +251,19 @@ async fn messages(
 }
 
 /// Returns a queue's count in RabbitMQ, once it has requeued a copy's messages or removed a move's consumers.
-async fn still_there(from: &Link, reached: &Reached) -> Result<Count, ImportError> {
+async fn still_there(from: &AmqpClient, reached: &QueueProgress) -> Result<Count, ImportError> {
     let (copy, moved) = (reached.of.copy, reached.moved);
     count_when(from, &reached.queue, move |now| if copy { now.messages >= moved } else { now.consumers == 0 }).await
 }
 
 /// Returns the count of `queue` in FerryMQ once it reaches `expected`, or at once if the queue has consumers.
-async fn all_there(to: &Link, queue: &str, expected: u64) -> Result<Count, ImportError> {
+async fn all_there(to: &AmqpClient, queue: &str, expected: u64) -> Result<Count, ImportError> {
     count_when(to, queue, move |now| now.messages >= expected || now.consumers > 0).await
 }
 
 /// Returns the count of `queue` once `is_expected` holds or [`COMING_BACK`] has passed. Requeued messages take a moment
 /// to reappear, and the broker that answers may lag slightly behind the queue's leader.
-async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> bool) -> Result<Count, ImportError> {
+async fn count_when(link: &AmqpClient, queue: &str, is_expected: impl Fn(Count) -> bool) -> Result<Count, ImportError> {
     let (channel, began) = (link.channel().await?, Instant::now());
     loop {
         let now = link.count(&channel, queue).await?;
@@ -277,9 +277,9 @@ async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> boo
 /// Verifies the queue's messages in FerryMQ. Returns the problem, or an empty string if there is none.
 async fn verify(
     errand: &Errand,
-    to: &Link,
+    to: &AmqpClient,
     queue: &NewQueue,
-    reached: &mut Reached,
+    reached: &mut QueueProgress,
     now: Count,
 ) -> Result<String, ImportError> {
     if now.consumers > 0 {

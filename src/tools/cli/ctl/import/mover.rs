@@ -19,13 +19,13 @@ use lapin::{
 use super::{
     Errand, ImportError,
     digest::Digest,
-    link::{Count, Link},
-    links::Links,
+    link::{AmqpClient, Count},
+    links::AmqpClients,
     message::{Message, Without, deliveries_of},
     plan::NewQueue,
     reader::Reader,
     rules::{Amount, Rules},
-    state::{Reached, Stage},
+    state::{QueueProgress, Stage},
     totals::Totals,
     walk::{CUT_SHORT, NOT_READ, walk},
     window::Window,
@@ -45,10 +45,10 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// it.
 pub(super) async fn run(
     errand: &Errand,
-    links: &mut Links,
+    links: &mut AmqpClients,
     totals: &mut Totals,
     queue: &NewQueue,
-) -> Result<Reached, ImportError> {
+) -> Result<QueueProgress, ImportError> {
     let mut goal = None;
     let (mut tries, mut reached_before) = (0, None);
     loop {
@@ -70,11 +70,11 @@ pub(super) async fn run(
 
 async fn attempt(
     errand: &Errand,
-    links: &mut Links,
+    links: &mut AmqpClients,
     totals: &mut Totals,
     queue: &NewQueue,
     goal: &mut Option<u64>,
-) -> Result<Reached, ImportError> {
+) -> Result<QueueProgress, ImportError> {
     links.open(errand).await?;
     let (from, to) = links.both()?;
     let window = Window::new(errand.window, queue.mean_bytes);
@@ -99,7 +99,7 @@ async fn attempt(
         Some(reached) => reached,
         None => {
             let there = to.count(&to.channel().await?, &queue.name).await?.messages;
-            Reached::begun(&errand.of, &queue.name, left, there)
+            QueueProgress::begun(&errand.of, &queue.name, left, there)
         }
     };
     // Use the saved delivery count, because reading a message would raise it. Stop at half the limit, because the
@@ -158,12 +158,12 @@ fn would_drop(queue: &str, reason: &'static str) -> ImportError {
 /// A queue that is being moved.
 struct Mover<'a> {
     errand: &'a Errand,
-    from: &'a Link,
-    to: &'a Link,
+    from: &'a AmqpClient,
+    to: &'a AmqpClient,
     reader: Reader<'a>,
     writer: Writer<'a>,
     window: Window,
-    reached: Reached,
+    reached: QueueProgress,
     /// How often RabbitMQ delivers a requeued message before it drops it.
     limit: Option<u64>,
     rules: Rules,
@@ -243,7 +243,7 @@ impl Mover<'_> {
         self.reader.count_on(left.min(self.reached.moved));
         let (mut passed, mut digest) = (0, Digest::default());
         let errand = self.errand;
-        let changed = |reached: &Reached| ImportError::Changed {
+        let changed = |reached: &QueueProgress| ImportError::Changed {
             queue: reached.queue.clone(),
             copied: reached.moved,
             file: errand.folder.file(&reached.queue),
@@ -265,7 +265,7 @@ impl Mover<'_> {
 
     /// Moves messages until the goal is reached or none are left. With `totals`, then checks that all messages read are
     /// still unsettled.
-    async fn carry_on(mut self, totals: Option<&mut Totals>) -> Result<Reached, ImportError> {
+    async fn carry_on(mut self, totals: Option<&mut Totals>) -> Result<QueueProgress, ImportError> {
         let mut may_go_on = Ok(());
         while may_go_on.is_ok() {
             let left = usize::try_from(self.reached.goal.saturating_sub(self.reached.moved)).unwrap_or(usize::MAX);
@@ -289,7 +289,7 @@ impl Mover<'_> {
             may_go_on = self.refuse_worn_out(&messages);
         }
         if let Some(totals) = totals {
-            let Reached { queue, moved, .. } = &self.reached;
+            let QueueProgress { queue, moved, .. } = &self.reached;
             may_go_on = may_go_on.and(totals.check_held(self.from, self.reader.channel(), queue, *moved).await);
         }
         self.reached.doubled += u64::try_from(self.reached.known.forget()).unwrap_or(u64::MAX);
@@ -339,7 +339,7 @@ impl Mover<'_> {
         self.acknowledge(messages).await?;
         self.count_anew();
         self.settled()?;
-        let Reached { queue, moved, goal, bytes, .. } = &self.reached;
+        let QueueProgress { queue, moved, goal, bytes, .. } = &self.reached;
         self.errand.progress.at(queue, *moved, *goal, *bytes);
         Ok(())
     }

@@ -17,7 +17,7 @@ use lapin::{
     types::FieldTable,
 };
 
-use super::{ImportError, link::Link, side::Side};
+use super::{ImportError, link::AmqpClient, side::Side};
 
 /// After this long without a delivery, the reader checks whether the queue has messages.
 const IDLE: Duration = Duration::from_millis(200);
@@ -50,7 +50,7 @@ impl Tags {
 
 /// Reads one queue.
 pub(super) struct Reader<'a> {
-    link: &'a Link,
+    link: &'a AmqpClient,
     channel: Channel,
     queue: &'a str,
     slices: u64,
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     ///
     /// Fails if the connection is lost.
-    pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
+    pub(super) async fn new(link: &'a AmqpClient, queue: &'a str) -> Result<Self, ImportError> {
         Ok(Self {
             link,
             channel: link.channel().await?,

@@ -6,7 +6,7 @@ use super::{
     link::Count,
     plan::{Left, Plan},
     rest,
-    state::Reached,
+    state::QueueProgress,
 };
 use crate::{
     ctl::policies,
@@ -28,7 +28,7 @@ const STREAMS_OF_TOPICS: &str = "streams: one that is there as a partition keeps
 /// A queue whose messages were moved.
 #[derive(Debug)]
 pub(super) struct Row {
-    pub(super) reached: Reached,
+    pub(super) reached: QueueProgress,
     /// The progress file.
     pub(super) file: PathBuf,
     /// What RabbitMQ still has. Messages that its consumers hold are not counted.
@@ -223,7 +223,7 @@ mod tests {
 
     fn row(verified: Option<&str>) -> Row {
         let of = Move::new("rabbit".to_owned(), "ferry".to_owned(), false);
-        let mut reached = Reached::begun(&of, "orders", 20, 3);
+        let mut reached = QueueProgress::begun(&of, "orders", 20, 3);
         (reached.moved, reached.bytes) = (20, 1000);
         let now = Count { messages: 23, consumers: 0 };
         let file = PathBuf::from("state/0a1b.json");

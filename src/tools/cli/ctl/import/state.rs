@@ -40,7 +40,7 @@ impl Move {
 /// The progress of one queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Reached {
+pub(super) struct QueueProgress {
     #[serde(rename = "move")]
     pub(super) of: Move,
     pub(super) queue: String,
@@ -123,7 +123,7 @@ impl Folder {
     /// # Errors
     ///
     /// Fails if its file is damaged or belongs to another import.
-    pub(super) fn read(&self, of: &Move, queue: &str) -> Result<Option<Reached>, ImportError> {
+    pub(super) fn read(&self, of: &Move, queue: &str) -> Result<Option<QueueProgress>, ImportError> {
         let path = self.file(queue);
         let wrong = |reason: String| ImportError::State { path: path.clone(), reason };
         let text = match fs::read(&path) {
@@ -131,7 +131,7 @@ impl Folder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(wrong(format!("cannot be read: {error}"))),
         };
-        let reached: Reached = serde_json::from_slice(&text).map_err(|error| {
+        let reached: QueueProgress = serde_json::from_slice(&text).map_err(|error| {
             wrong(format!("does not say how far queue '{queue}' is: {error}; without it, messages may come twice"))
         })?;
         if reached.of != *of || reached.queue != queue {
@@ -156,7 +156,7 @@ impl Folder {
     /// # Errors
     ///
     /// Fails if the file cannot be written.
-    pub(super) fn write(&self, reached: &Reached, synced: bool) -> Result<(), ImportError> {
+    pub(super) fn write(&self, reached: &QueueProgress, synced: bool) -> Result<(), ImportError> {
         let path = self.file(&reached.queue);
         let part = path.with_extension("part");
         let write = || {
@@ -180,7 +180,7 @@ impl Folder {
     }
 }
 
-impl Reached {
+impl QueueProgress {
     /// Returns the initial progress of a queue.
     pub(super) fn begun(of: &Move, queue: &str, found: u64, there_before: u64) -> Self {
         Self {
@@ -239,7 +239,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let folder = Folder::open(home.path()).unwrap();
         assert_eq!(folder.read(&of("ferry"), "a/b").unwrap(), None);
-        let mut reached = Reached::begun(&of("ferry"), "a/b", 10, 2);
+        let mut reached = QueueProgress::begun(&of("ferry"), "a/b", 10, 2);
         reached.add(&Digest::of(&[b"1"]), 5, Without::default());
         reached.stage = Stage::Confirmed { messages: vec![Digest::of(&[b"1"])] };
         folder.write(&reached, true).unwrap();
@@ -250,7 +250,7 @@ mod tests {
     fn what_is_about_another_move_is_refused_and_so_is_what_is_damaged() {
         let home = tempfile::tempdir().unwrap();
         let folder = Folder::open(home.path()).unwrap();
-        folder.write(&Reached::begun(&of("ferry"), "q", 10, 2), false).unwrap();
+        folder.write(&QueueProgress::begun(&of("ferry"), "q", 10, 2), false).unwrap();
         let told = folder.read(&of("other"), "q").unwrap_err().to_string();
         assert!(told.contains("a move from rabbit:5672 to ferry"), "{told}");
         fs::write(folder.file("q"), "{").unwrap();
@@ -263,12 +263,12 @@ mod tests {
             let home = tempfile::tempdir().unwrap();
             let folder = Folder::open(home.path()).unwrap();
             let (old, new) = (Move { copy, ..of("ferry:5672") }, Move { copy, ..of("ferry:5673") });
-            folder.write(&Reached::begun(&old, "q", 10, 2), false).unwrap();
+            folder.write(&QueueProgress::begun(&old, "q", 10, 2), false).unwrap();
             let told = folder.read(&new, "q").unwrap_err().to_string();
             assert!(told.contains(doubled) && told.contains("in place of the old one in each .json file"), "{told}");
             let text = fs::read_to_string(folder.file("q")).unwrap();
             fs::write(folder.file("q"), text.replace("ferry:5672", "ferry:5673")).unwrap();
-            assert_eq!(folder.read(&new, "q").unwrap(), Some(Reached::begun(&new, "q", 10, 2)));
+            assert_eq!(folder.read(&new, "q").unwrap(), Some(QueueProgress::begun(&new, "q", 10, 2)));
         }
     }
 

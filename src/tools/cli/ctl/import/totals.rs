@@ -14,11 +14,11 @@ use serde_json::Value;
 use super::{
     ImportError,
     definitions::Definitions,
-    link::{Count, Link},
+    link::{AmqpClient, Count},
     management::Management,
     plan::{self, Plan},
     report::Row,
-    state::{Reached, Stage},
+    state::{QueueProgress, Stage},
 };
 
 /// How long one listing is reused for queues that seem empty. RabbitMQ queries every queue for a listing.
@@ -72,7 +72,7 @@ impl Totals {
     /// Fails if there is no reliable count within the link's timeout, or RabbitMQ cannot be queried.
     pub(super) async fn believed(
         &mut self,
-        from: &Link,
+        from: &AmqpClient,
         channel: &Channel,
         queue: &str,
         mut count: Count,
@@ -106,7 +106,7 @@ impl Totals {
     /// Fails if RabbitMQ cannot be queried.
     pub(super) async fn after_acknowledging<F: Future<Output = Result<Count, ImportError>>>(
         &mut self,
-        reached: &mut Reached,
+        reached: &mut QueueProgress,
         left: u64,
         patience: Duration,
         count_again: impl Fn() -> F,
@@ -146,7 +146,7 @@ impl Totals {
     /// the copied messages, and so finds out whether that did harm.
     pub(super) async fn check_held(
         &mut self,
-        from: &Link,
+        from: &AmqpClient,
         channel: &Channel,
         queue: &str,
         read: u64,
@@ -170,7 +170,7 @@ impl Totals {
     /// # Errors
     ///
     /// Fails if RabbitMQ cannot be queried.
-    pub(super) async fn compare(&mut self, from: &Link, rows: &mut [Row]) -> Result<(), ImportError> {
+    pub(super) async fn compare(&mut self, from: &AmqpClient, rows: &mut [Row]) -> Result<(), ImportError> {
         let (channel, began) = (from.channel().await?, Instant::now());
         loop {
             self.list().await?;
@@ -202,7 +202,7 @@ impl Totals {
     /// Fails if RabbitMQ cannot be queried.
     pub(super) async fn unplanned(
         &mut self,
-        from: &Link,
+        from: &AmqpClient,
         planned: &Plan,
     ) -> Result<Vec<(String, &'static str)>, ImportError> {
         let mut names = self.movable().await?;
@@ -356,7 +356,8 @@ mod tests {
     async fn after_counting_seven(held: u64, counted_again: u64) -> (u64, u64) {
         let mut totals =
             listing(&format!(r#"[{{"name":"paid","messages_ready":7,"messages_unacknowledged":{held}}}]"#)).await;
-        let mut reached = Reached::begun(&Move::new("rabbit".to_owned(), "ferry".to_owned(), false), "paid", 10, 0);
+        let mut reached =
+            QueueProgress::begun(&Move::new("rabbit".to_owned(), "ferry".to_owned(), false), "paid", 10, 0);
         (reached.moved, reached.stage) = (3, Stage::Confirmed { messages: vec![Digest::default(); 3] });
         let count_again = || std::future::ready(Ok(Count { messages: counted_again, consumers: 0 }));
         let left = totals.after_acknowledging(&mut reached, 7, Duration::ZERO, count_again).await.unwrap();

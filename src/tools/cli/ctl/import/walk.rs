@@ -1,8 +1,8 @@
 //! Reads a queue's messages in FerryMQ and requeues them.
 
 use super::{
-    Errand, ImportError, digest::Digest, link::Link, message::Message, reader::Reader, rules::Rules, state::Reached,
-    window::Window, writer::may_be_imported,
+    Errand, ImportError, digest::Digest, link::AmqpClient, message::Message, reader::Reader, rules::Rules,
+    state::QueueProgress, window::Window, writer::may_be_imported,
 };
 
 /// Why fewer messages are read than a queue has.
@@ -27,7 +27,7 @@ pub(super) struct Found {
 
 impl Found {
     /// Returns whether the moved messages are present, intact and in order.
-    pub(super) fn holds(&self, reached: &Reached) -> bool {
+    pub(super) fn holds(&self, reached: &QueueProgress) -> bool {
         self.messages >= reached.there_before + reached.moved && self.digest == reached.digest
     }
 }
@@ -41,8 +41,8 @@ impl Found {
 /// Fails if the connection is lost or consuming is refused.
 pub(super) async fn walk(
     errand: &Errand,
-    link: &Link,
-    reached: &mut Reached,
+    link: &AmqpClient,
+    reached: &mut QueueProgress,
     rules: &Rules,
     most_behind: u64,
 ) -> Result<Option<Found>, ImportError> {

@@ -9,13 +9,13 @@ use lapin::{
 use super::{
     ImportError,
     digest::Digest,
-    link::{Count, Link},
+    link::{AmqpClient, Count},
     message::Message,
 };
 
 /// Publishes to one queue.
 pub(super) struct Writer<'a> {
-    link: &'a Link,
+    link: &'a AmqpClient,
     channel: Channel,
     queue: &'a str,
     has_carrier: bool,
@@ -25,7 +25,7 @@ impl<'a> Writer<'a> {
     /// # Errors
     ///
     /// Fails if the connection is lost.
-    pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
+    pub(super) async fn new(link: &'a AmqpClient, queue: &'a str) -> Result<Self, ImportError> {
         let channel = link.channel().await?;
         let selected = channel.confirm_select(ConfirmSelectOptions::default()).await;
         selected.map_err(|error| link.fault("publisher confirms", &error))?;

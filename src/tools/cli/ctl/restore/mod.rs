@@ -76,7 +76,7 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Result<Answer, RestoreE
     Ok(text.into())
 }
 
-/// Restores a cluster in `place` and returns what was restored. The broker is stopped when this returns.
+/// Restores a cluster in `location` and returns what was restored. The broker is stopped when this returns.
 async fn make(
     order: RestoreOrder,
     source: ArchiveConfiguration,

@@ -17,13 +17,13 @@ use crate::{
 };
 
 /// The broker's TLS config for client connections. Clients present no certificate.
-pub struct ClientSide {
+pub struct ClientTlsConfig {
     certificate: Certificate,
     /// Accepts client connections.
     pub acceptor: TlsAcceptor,
 }
 
-impl Side for ClientSide {
+impl Side for ClientTlsConfig {
     type Name = ();
 
     fn make(identity: &Identity, (): &()) -> Result<Self, String> {
@@ -37,7 +37,7 @@ impl Side for ClientSide {
 }
 
 /// A broker's TLS configs within its cluster: for incoming and outgoing peer links, and for the admin API.
-pub struct ClusterSide {
+pub struct ClusterTlsConfig {
     certificate: Certificate,
     /// Accepts links. The peer must present a certificate of this cluster.
     pub links: TlsAcceptor,
@@ -47,7 +47,7 @@ pub struct ClusterSide {
     pub admin: TlsAcceptor,
 }
 
-impl Side for ClusterSide {
+impl Side for ClusterTlsConfig {
     /// The name that the brokers' certificates are issued for.
     type Name = ServerName<'static>;
 

@@ -25,7 +25,7 @@ use crate::counted_as;
 
 /// Connection limits.
 #[derive(Debug, Clone, Copy)]
-pub struct MostPlaces {
+pub struct PermitLimits {
     /// The limit for all connections.
     pub all: usize,
     /// The limit per address.
@@ -36,7 +36,7 @@ pub struct MostPlaces {
     pub patience: Duration,
 }
 
-impl MostPlaces {
+impl PermitLimits {
     /// Limits for a port that the kubelet probes. A new connection evicts another at once. Waiting for a slot would
     /// leave the probes behind a flood in the kernel's accept queue, which ignores where they come from.
     pub const PROBED: Self = Self { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::ZERO };
@@ -44,11 +44,11 @@ impl MostPlaces {
 
 /// A pool of connection slots. Clones share the same pool.
 #[derive(Debug, Clone)]
-pub struct Places(Arc<Shared>);
+pub struct ConnectionPermits(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    most: MostPlaces,
+    most: PermitLimits,
     taken: Mutex<Taken>,
     /// Notified when the number of unauthenticated connections drops.
     fewer: Notify,
@@ -82,7 +82,7 @@ struct Stranger {
 
 /// Authenticated connections hold all slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NoPlace {
+pub enum NoPermit {
     /// The total limit is reached.
     #[error("{taken} connections are open, which is all that there is room for")]
     Full {
@@ -114,10 +114,10 @@ pub async fn unless_lost<T>(lost: Lost, served: impl Future<Output = T>) -> Opti
     }
 }
 
-impl Places {
+impl ConnectionPermits {
     /// Creates a pool with the limits `most`.
     #[must_use]
-    pub fn new(most: MostPlaces) -> Self {
+    pub fn new(most: PermitLimits) -> Self {
         Self(Arc::new(Shared { most, taken: Mutex::default(), fewer: Notify::new() }))
     }
 
@@ -145,16 +145,16 @@ impl Places {
     ///
     /// # Errors
     ///
-    /// [`NoPlace`].
-    pub fn take(&self, from: IpAddr, is_room: bool) -> Result<(Place, Lost), NoPlace> {
+    /// [`NoPermit`].
+    pub fn take(&self, from: IpAddr, is_room: bool) -> Result<(ConnectionPermit, Lost), NoPermit> {
         let (most, address) = (self.0.most, counted_as(from));
         let mut taken = self.0.taken();
         let of_address = taken.by_address.get(&address).map_or(0, |of_address| of_address.all);
         if of_address >= most.of_one_address && !taken.give_up_first_of(address) {
-            return Err(NoPlace::FullOfAddress { address, taken: of_address });
+            return Err(NoPermit::FullOfAddress { address, taken: of_address });
         }
         if (taken.all >= most.all || !is_room || taken.strangers >= most.of_strangers) && !taken.give_up_one() {
-            return Err(NoPlace::Full { taken: taken.all });
+            return Err(NoPermit::Full { taken: taken.all });
         }
         let (stays, lost) = oneshot::channel();
         taken.last += 1;
@@ -165,7 +165,7 @@ impl Places {
         of_address.all += 1;
         *of_address.counts.entry(from).or_default() += 1;
         of_address.strangers.insert(number, Stranger { from, since: Instant::now(), stays });
-        Ok((Place { places: self.0.clone(), address, number, kept: Mutex::default() }, Lost(lost)))
+        Ok((ConnectionPermit { places: self.0.clone(), address, number, kept: Mutex::default() }, Lost(lost)))
     }
 }
 
@@ -234,7 +234,7 @@ impl Taken {
 }
 
 /// One connection's slot. Freed on drop.
-pub struct Place {
+pub struct ConnectionPermit {
     places: Arc<Shared>,
     address: IpAddr,
     number: u64,
@@ -242,13 +242,13 @@ pub struct Place {
     kept: Mutex<Option<oneshot::Sender<()>>>,
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for ConnectionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Place").field("address", &self.address).field("number", &self.number).finish_non_exhaustive()
     }
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Marks the connection as authenticated, so that it cannot be evicted.
     pub fn keep(&self) {
         let mut taken = self.places.taken();
@@ -265,7 +265,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut taken = self.places.taken();
         let of_address = taken.by_address.get_mut(&self.address);
@@ -290,8 +290,13 @@ mod tests {
     const GREEDY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
     const MODEST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 
-    fn places() -> Places {
-        Places::new(MostPlaces { all: 10, of_one_address: 8, of_strangers: 6, patience: Duration::from_secs(2) })
+    fn places() -> ConnectionPermits {
+        ConnectionPermits::new(PermitLimits {
+            all: 10,
+            of_one_address: 8,
+            of_strangers: 6,
+            patience: Duration::from_secs(2),
+        })
     }
 
     fn is_lost(lost: &mut Lost) -> bool {
@@ -318,7 +323,7 @@ mod tests {
         let [kubelet, pod] = ["fd00::1", "fd00::2"].map(|address| address.parse::<IpAddr>().unwrap());
         // The network has all that one address may have, or strangers all that they may.
         for of_one_address in [4, 8] {
-            let places = Places::new(MostPlaces { of_one_address, ..places().0.most });
+            let places = ConnectionPermits::new(PermitLimits { of_one_address, ..places().0.most });
             let mut probe = places.take(kubelet, true).unwrap();
             let mut flood: Vec<_> = (0..20).map(|_| places.take(pod, true).unwrap()).collect();
             assert!(!is_lost(&mut probe.1) && is_lost(&mut flood[0].1));
@@ -332,12 +337,12 @@ mod tests {
         let enter = |address| {
             let (place, lost) = places.take(address, true)?;
             place.keep();
-            Ok::<_, NoPlace>((place, lost))
+            Ok::<_, NoPermit>((place, lost))
         };
         let mut greedy: Vec<_> = (0..8).map(|_| enter(GREEDY).unwrap()).collect();
-        assert_eq!(enter(GREEDY).unwrap_err(), NoPlace::FullOfAddress { address: GREEDY, taken: 8 });
+        assert_eq!(enter(GREEDY).unwrap_err(), NoPermit::FullOfAddress { address: GREEDY, taken: 8 });
         let modest = [enter(MODEST).unwrap(), enter(MODEST).unwrap()];
-        assert_eq!(enter(MODEST).unwrap_err(), NoPlace::Full { taken: 10 });
+        assert_eq!(enter(MODEST).unwrap_err(), NoPermit::Full { taken: 10 });
         assert!(greedy.iter_mut().all(|(_, lost)| !is_lost(lost)));
         drop(modest);
         assert!(enter(MODEST).is_ok());
@@ -363,7 +368,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_probe_neither_waits_behind_a_flood_from_many_addresses_nor_gives_way_to_it() {
-        let (places, begun) = (Places::new(MostPlaces::PROBED), Instant::now());
+        let (places, begun) = (ConnectionPermits::new(PermitLimits::PROBED), Instant::now());
         let mut probe = places.take(MODEST, true).unwrap();
         let mut flood = Vec::new();
         for last in (0..60_u8).cycle().take(1000) {
@@ -402,7 +407,7 @@ mod tests {
     #[test]
     fn where_there_is_no_room_one_comes_only_for_another() {
         let places = places();
-        assert_eq!(places.take(MODEST, false).unwrap_err(), NoPlace::Full { taken: 0 });
+        assert_eq!(places.take(MODEST, false).unwrap_err(), NoPermit::Full { taken: 0 });
         let (_place, mut lost) = places.take(GREEDY, true).unwrap();
         assert!(places.take(MODEST, false).is_ok());
         assert!(is_lost(&mut lost));

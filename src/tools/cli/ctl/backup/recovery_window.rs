@@ -10,7 +10,7 @@ const AT_A_TIME: usize = 4;
 
 /// The recovery window of a shard or a cluster. Times are in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Reach {
+pub(super) struct RecoveryWindow {
     /// The window begins after this time; `None` if the log is archived from its beginning.
     pub(super) after: Option<u64>,
     /// The shards that cannot be restored to any time, because their base is missing.
@@ -30,7 +30,7 @@ pub(super) struct TimeGap {
     pub(super) to: Option<u64>,
 }
 
-impl Reach {
+impl RecoveryWindow {
     /// Combines two windows into the window for all their shards.
     fn with(mut self, other: Self) -> Self {
         self.after = self.after.max(other.after);
@@ -42,12 +42,12 @@ impl Reach {
 }
 
 /// Returns a cluster's recovery window. Reads the last part of each shard's log, and the records of its bases and gaps.
-pub(super) async fn of_cluster(archive: &Archive) -> Result<Reach, ArchiveError> {
+pub(super) async fn of_cluster(archive: &Archive) -> Result<RecoveryWindow, ArchiveError> {
     let shards = stream::iter(archive.groups().await?).map(|group| of_shard(archive, group)).buffered(AT_A_TIME);
-    shards.try_fold(Reach::default(), |all, shard| std::future::ready(Ok(all.with(shard)))).await
+    shards.try_fold(RecoveryWindow::default(), |all, shard| std::future::ready(Ok(all.with(shard)))).await
 }
 
-async fn of_shard(archive: &Archive, group: u32) -> Result<Reach, ArchiveError> {
+async fn of_shard(archive: &Archive, group: u32) -> Result<RecoveryWindow, ArchiveError> {
     let ids = archive.bases(group).await?;
     let bases = stream::iter(ids).map(|id| async move { archive.base(group, &id).await }).buffered(AT_A_TIME);
     let bases: Vec<Base> = bases.try_collect().await?;
@@ -70,18 +70,18 @@ async fn of_shard(archive: &Archive, group: u32) -> Result<Reach, ArchiveError> 
         let from = last.max(Some(note.gap.complete_until)).filter(|from| *from > 0);
         gaps.push(TimeGap { shard: group, from, to: None });
     }
-    Ok(Reach { last, gaps, ..begins(group, &bases, firsts.first().copied(), ends) })
+    Ok(RecoveryWindow { last, gaps, ..begins(group, &bases, firsts.first().copied(), ends) })
 }
 
 /// Returns the start of a shard's recovery window, choosing the base as the brokers do. A base is usable for times
 /// after it was read completely, provided that the log covers the entries that released data meanwhile.
-fn begins(group: u32, bases: &[Base], first: Option<u64>, ends: u64) -> Reach {
+fn begins(group: u32, bases: &[Base], first: Option<u64>, ends: u64) -> RecoveryWindow {
     let after = bases.iter().filter(|base| base.is_whole(ends)).map(|base| base.complete_at).min();
     match (first, after) {
-        (Some(0), _) => Reach::default(),
-        (None, None) if bases.is_empty() => Reach::default(),
-        (_, Some(after)) => Reach { after: Some(after), ..Reach::default() },
-        (_, None) => Reach { never: vec![group], ..Reach::default() },
+        (Some(0), _) => RecoveryWindow::default(),
+        (None, None) if bases.is_empty() => RecoveryWindow::default(),
+        (_, Some(after)) => RecoveryWindow { after: Some(after), ..RecoveryWindow::default() },
+        (_, None) => RecoveryWindow { never: vec![group], ..RecoveryWindow::default() },
     }
 }
 
@@ -112,11 +112,11 @@ mod tests {
     #[test]
     fn a_shard_begins_with_its_log_or_with_the_oldest_base_that_is_whole() {
         let bases = [base(10, 12, 100), base(20, 25, 200)];
-        assert_eq!(begins(1, &bases, Some(0), 30), Reach::default());
+        assert_eq!(begins(1, &bases, Some(0), 30), RecoveryWindow::default());
         assert_eq!(begins(1, &bases, Some(11), 30).after, Some(100));
         assert_eq!(begins(1, &bases[1..], Some(11), 25).never, [1], "the log ends before the base is whole");
         assert_eq!(begins(1, &[], Some(11), 30).never, [1]);
-        assert_eq!(begins(1, &[], None, 0), Reach::default());
+        assert_eq!(begins(1, &[], None, 0), RecoveryWindow::default());
     }
 
     #[tokio::test]
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn a_cluster_begins_with_its_last_shard() {
-        let one = Reach { after: Some(100), last: Some(500), ..Reach::default() };
-        let other = Reach { after: Some(300), last: Some(400), never: vec![2], ..Reach::default() };
-        let both = Reach { after: Some(300), last: Some(500), never: vec![2], gaps: Vec::new() };
+        let one = RecoveryWindow { after: Some(100), last: Some(500), ..RecoveryWindow::default() };
+        let other = RecoveryWindow { after: Some(300), last: Some(400), never: vec![2], ..RecoveryWindow::default() };
+        let both = RecoveryWindow { after: Some(300), last: Some(500), never: vec![2], gaps: Vec::new() };
         assert_eq!(one.with(other), both);
     }
 }
