@@ -55,7 +55,7 @@ impl Receive for Ear {
         Ok(request)
     }
 
-    fn tell(&self, _: &Hello, message: Bytes) {
+    fn notify(&self, _: &Hello, message: Bytes) {
         self.hears(Said::Notification(message));
     }
 

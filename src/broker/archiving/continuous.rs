@@ -147,7 +147,7 @@ impl Backups {
             if steps.under_way.is_empty() {
                 archiver.look_whether_it_is_there().await;
             }
-            self.tell_archived(archiver.to_tell(all));
+            self.report_archived(archiver.to_tell(all));
             busy = led.into_iter().filter(|held| archiver.is_busy(held.id())).collect();
         }
     }
@@ -172,10 +172,10 @@ impl Backups {
         }
     }
 
-    fn tell_archived(&self, shards: Vec<(u32, u64)>) {
+    fn report_archived(&self, shards: Vec<(u32, u64)>) {
         if !shards.is_empty() {
             let told = Notification::Notice(Notice::Archived { shards }).encode();
-            self.peers.links.peers().into_iter().for_each(|(_, peer)| peer.tell(told.clone()));
+            self.peers.links.peers().into_iter().for_each(|(_, peer)| peer.notify(told.clone()));
         }
     }
 

@@ -120,7 +120,7 @@ impl Sessions {
         let Some(peer) = self.peers.links.peer(node).filter(|peer| peer.level() >= Some(LEVEL_OF_QUEUE_RULES)) else {
             return;
         };
-        if timeout(ATTEMPT, peer.tell_in_turn(message.size() + OVERHEAD, || reply().encode())).await.is_err() {
+        if timeout(ATTEMPT, peer.notify_in_turn(message.size() + OVERHEAD, || reply().encode())).await.is_err() {
             self.replies.log_drop("the link to its broker is too slow");
         }
     }

@@ -120,7 +120,7 @@ impl DataReport {
         directory: &Path,
         tell: &mut dyn FnMut(RecordHead<'_>),
     ) -> Result<(), VerifyError> {
-        let found = ferrymq_journal::verify_and_tell(disk, directory, tell).map_err(|error| match error {
+        let found = ferrymq_journal::verify_and_report(disk, directory, tell).map_err(|error| match error {
             OpenError::Locked { directory } => VerifyError::InUse { directory },
             OpenError::Disk { path, source, .. } => VerifyError::Disk { path, source },
             other => VerifyError::Disk { path: directory.to_owned(), source: io::Error::other(other) },

@@ -167,7 +167,7 @@ impl Lifecycle {
                 _ = often.tick() => {}
                 changed = applied.changed() => match changed {
                     // A shard may have been marked `begun`, and requests on other nodes wait to learn its leader.
-                    Ok(()) if self.is_placed_anew(&mut placement) => self.replicas.tell_all_leads(),
+                    Ok(()) if self.is_placed_anew(&mut placement) => self.replicas.report_leadership_to_all(),
                     Ok(()) => continue,
                     Err(_) => return,
                 },
@@ -223,7 +223,7 @@ impl Lifecycle {
                 has_more_to_trim = self.replicas.trim_logs(&mut trimming);
             }
             self.shards.nudge_leaders();
-            self.replicas.tell_all_leads();
+            self.replicas.report_leadership_to_all();
             self.sessions.update_blocked();
             often.tick().await;
         }

@@ -123,7 +123,7 @@ mod tests {
             Ok(Bytes::new())
         }
 
-        fn tell(&self, _: &Hello, _: Bytes) {}
+        fn notify(&self, _: &Hello, _: Bytes) {}
 
         fn reachable(&self, _: u64, _: bool) {}
 
@@ -180,7 +180,7 @@ mod tests {
     async fn a_call_that_was_given_up_behind_other_frames_is_not_carried_out() {
         let (peer, done) = linked().await;
         // Some 20 s.
-        peer.tell(Bytes::from(vec![0_u8; 2 << 20]));
+        peer.notify(Bytes::from(vec![0_u8; 2 << 20]));
         assert!(peer.call(Bytes::new(), LIMIT).await.is_err());
         assert!(peer.call_patiently(Bytes::new(), LIMIT, LIMIT).await.is_err());
         // As a get, which is waited for.

@@ -164,16 +164,16 @@ impl Peer {
     }
 
     /// Sends a one-way message. Messages arrive in order, but may be lost if the connection breaks.
-    pub(crate) fn tell(&self, message: Bytes) {
+    pub(crate) fn notify(&self, message: Bytes) {
         if let Some(open) = &*self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner) {
             open.out.send(Kind::Notification, 0, message);
         }
     }
 
-    /// Like [`Peer::tell`], but first waits until the link's [`Allowance`] has room for `size` bytes.
-    pub(crate) async fn tell_in_turn(&self, size: usize, encode: impl FnOnce() -> Bytes) {
+    /// Like [`Peer::notify`], but first waits until the link's [`Allowance`] has room for `size` bytes.
+    pub(crate) async fn notify_in_turn(&self, size: usize, encode: impl FnOnce() -> Bytes) {
         if let Some(message) = self.allowance.charge(size, encode).await {
-            self.tell(message);
+            self.notify(message);
         }
     }
 

@@ -182,7 +182,7 @@ async fn read<R: Receive>(
                     since = Instant::now();
                 }
                 Kind::Pong => next_deadline = Some(frame.number),
-                Kind::Notification => receiver.tell(&hello, frame.content),
+                Kind::Notification => receiver.notify(&hello, frame.content),
                 Kind::Raft | Kind::Call => {
                     let permit = limit.clone().acquire_owned().await.map_err(io::Error::other)?;
                     let (receiver, out, hello) = (receiver.clone(), out.clone(), hello.clone());
@@ -265,7 +265,7 @@ mod tests {
             Ok(Bytes::new())
         }
 
-        fn tell(&self, _: &Hello, _: Bytes) {
+        fn notify(&self, _: &Hello, _: Bytes) {
             self.0.lock().unwrap().push("told");
         }
 

@@ -76,7 +76,7 @@ pub(crate) trait Receive: Send + Sync + 'static {
     fn call(&self, from: &Hello, request: Bytes) -> impl Future<Output = Result<Bytes, String>> + Send;
 
     /// Handles a one-way message. Must not block.
-    fn tell(&self, from: &Hello, message: Bytes);
+    fn notify(&self, from: &Hello, message: Bytes);
 
     /// Called when `node` becomes reachable or unreachable.
     fn reachable(&self, node: NodeId, reachable: bool);

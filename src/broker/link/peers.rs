@@ -98,7 +98,7 @@ impl Peers {
                 own.dispatch(to, message);
             }
         } else if let Some(peer) = self.links.peer(to) {
-            peer.tell(message.encode());
+            peer.notify(message.encode());
         }
     }
 

@@ -65,7 +65,7 @@ impl Receive for Parts {
         }
     }
 
-    fn tell(&self, from: &Hello, message: Bytes) {
+    fn notify(&self, from: &Hello, message: Bytes) {
         match Notification::decode(message) {
             Ok(message) => self.dispatch(from.node, message),
             Err(error) => tracing::warn!(from = from.node, %error, "a message of another node cannot be read"),

@@ -219,7 +219,7 @@ impl Receive for Lanes {
         Ok(Bytes::new())
     }
 
-    fn tell(&self, _: &Hello, _: Bytes) {}
+    fn notify(&self, _: &Hello, _: Bytes) {}
 
     fn reachable(&self, _: u64, _: bool) {}
 

@@ -40,7 +40,7 @@ impl Node {
 
     async fn hand_over_within(&self, time: Duration) -> bool {
         self.parts().local.willingness.note_stop();
-        self.parts().replicas.tell_all_leads();
+        self.parts().replicas.report_leadership_to_all();
         let is_done = is_given_away(time, || self.parts().lifecycle.transfer_leadership()).await;
         if !is_done {
             tracing::warn!("not all that this broker leads was handed over in time");

@@ -93,7 +93,7 @@ impl Replicas {
             }
         });
         if node != self.local.id() {
-            return self.tell_leads(node);
+            return self.report_leadership(node);
         }
         self.peers.leaders.other(node, |other| other.told = other.released);
         self.led().into_iter().for_each(|(shard, term)| self.shards.on_leader(shard, term, node));
@@ -170,7 +170,7 @@ impl Replicas {
                 }
             }
         });
-        self.tell_leads(node);
+        self.report_leadership(node);
     }
 
     /// Requeues the unsettled messages of a node's earlier run, after its start was recorded.

@@ -15,10 +15,10 @@ const WAIT_FOR_CLAIMS: Duration = Duration::from_millis(500);
 
 impl Replicas {
     /// Tells `node` which shards this node leads. A node that learns of a new leader resyncs with it.
-    pub(super) fn tell_leads(&self, node: NodeId) {
+    pub(super) fn report_leadership(&self, node: NodeId) {
         let Some(peer) = self.peers.links.peer(node) else { return };
         let epoch = self.peers.leaders.other(node, |other| other.released);
-        peer.tell(Notification::Notice(self.leads(epoch)).encode());
+        peer.notify(Notification::Notice(self.leads(epoch)).encode());
     }
 
     /// Builds the announcement for other nodes. It lists a shard only once that is recorded as begun. Until then, the
@@ -44,8 +44,8 @@ impl Replicas {
     }
 
     /// Tells all other nodes what this one leads.
-    pub(crate) fn tell_all_leads(&self) {
-        self.peers.links.peers().into_iter().for_each(|(node, _)| self.tell_leads(node));
+    pub(crate) fn report_leadership_to_all(&self) {
+        self.peers.links.peers().into_iter().for_each(|(node, _)| self.report_leadership(node));
     }
 
     /// Tells all nodes that this one leads a shard, so that they resync. Those that stay silent are given up.
@@ -55,7 +55,7 @@ impl Replicas {
         self.start_rules(shard, term);
         // Not by `Leads`, which leaves out shards that have not begun.
         self.shards.on_leader(shard, term, self.local.id());
-        self.tell_all_leads();
+        self.report_leadership_to_all();
         self.wake_forwarding(shard);
         let weak = Arc::downgrade(self);
         self.local.spawn(async move {

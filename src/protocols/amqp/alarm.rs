@@ -26,11 +26,11 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Raises the alarm for `reason`, or clears it if that is `None`.
     pub(crate) fn on_alarm(&mut self, reason: Option<String>) {
         self.alarm.reason = reason;
-        self.tell_alarm();
+        self.notify_of_alarm();
     }
 
     /// Notifies the client of the alarm state, if it is a publisher.
-    pub(crate) fn tell_alarm(&mut self) {
+    pub(crate) fn notify_of_alarm(&mut self) {
         let short = self.alarm.short.then_some("low on memory");
         match self.alarm.reason.as_deref().or(short) {
             Some(reason)

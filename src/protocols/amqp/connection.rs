@@ -341,7 +341,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         }
         let mut incoming = std::mem::replace(&mut self.incoming, self.peer.memory.share(Work::Publishing));
         self.alarm.short = true;
-        self.tell_alarm();
+        self.notify_of_alarm();
         {
             let mut taken = pin!(incoming.take(bytes));
             let mut watch = Box::pin(sleep(LAST_REQUESTS));
@@ -365,7 +365,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         }
         self.incoming = incoming;
         self.alarm.short = false;
-        self.tell_alarm();
+        self.notify_of_alarm();
         self.wire.last_read = Instant::now();
         Ok(())
     }
@@ -426,13 +426,13 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             if let Err(stop) = self.take_events(cx) {
                 return Poll::Ready(stop);
             }
-            self.tell_confirms();
+            self.report_confirms();
             self.settle_now();
             if self.wire.write_or_discard(cx) {
                 self.channels.open().for_each(|channel| channel.is_abandoned = true);
             }
             // If credit was returned, new deliveries may already be waiting.
-            if !self.tell_passed_on() {
+            if !self.report_passed_on() {
                 break;
             }
         }

@@ -160,7 +160,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
     }
 
-    pub(crate) fn tell_confirms(&mut self) {
+    pub(crate) fn report_confirms(&mut self) {
         let mut numbers = std::mem::take(&mut self.with_news);
         for number in numbers.drain(..) {
             let Some(confirms) = self.channels.get(number).and_then(|channel| channel.confirms.as_mut()) else {

@@ -131,7 +131,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     }
 
     /// Returns credit to the consumers whose deliveries are written. The result is true if there were any.
-    pub(crate) fn tell_passed_on(&mut self) -> bool {
+    pub(crate) fn report_passed_on(&mut self) -> bool {
         let (written, mut any) = (self.wire.written + LITTLE as u64, false);
         while let Some(batch) = self.unread.pop(written) {
             self.session.taken(batch.consumer, batch.deliveries);

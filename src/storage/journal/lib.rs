@@ -88,6 +88,6 @@ pub use segment::Visit;
 pub use statistics::{SYNC_BOUNDS, Statistics, Syncs};
 pub use system_disk::SystemDisk;
 pub use turns::Turns;
-pub use verify::{IndexReport, Report, SegmentReport, TornTail, verify, verify_and_tell};
+pub use verify::{IndexReport, Report, SegmentReport, TornTail, verify, verify_and_report};
 pub use waits::DiskWait;
 pub use watched_disk::WatchedDisk;

@@ -68,7 +68,7 @@ pub struct TornTail {
 /// [`OpenError::Locked`] if the journal is in use, [`OpenError::Disk`] if the directory cannot be read. All other
 /// problems are in the report.
 pub fn verify(disk: &dyn Disk, directory: &Path) -> Result<Report, OpenError> {
-    verify_and_tell(disk, directory, &mut |_| ())
+    verify_and_report(disk, directory, &mut |_| ())
 }
 
 /// Like `verify`, and calls `tell` for each valid record in write order. If no segment is damaged or missing, these are
@@ -77,7 +77,7 @@ pub fn verify(disk: &dyn Disk, directory: &Path) -> Result<Report, OpenError> {
 /// # Errors
 ///
 /// As [`fn@verify`].
-pub fn verify_and_tell(
+pub fn verify_and_report(
     disk: &dyn Disk,
     directory: &Path,
     tell: &mut dyn FnMut(RecordHead<'_>),

@@ -477,7 +477,8 @@ mod tests {
             let meta = SnapshotMeta { last_log_id, last_membership: StoredMembership::default() };
             write(&disk, &path, &meta, &Bytes::from_static(b"state")).unwrap();
             let mut logs = Logs::default();
-            ferrymq_journal::verify_and_tell(&disk, Path::new("/data/journal"), &mut |head| logs.take(&head)).unwrap();
+            ferrymq_journal::verify_and_report(&disk, Path::new("/data/journal"), &mut |head| logs.take(&head))
+                .unwrap();
             let reports = verify_snapshots(&disk, Path::new("/data/snapshots"), logs).unwrap();
             let seen = reports[0].problem.as_ref().map(ToString::to_string);
             let opened = open().map(|store| store.close());

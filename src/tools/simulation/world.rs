@@ -117,7 +117,7 @@ impl World {
             world.look()?;
             tokio::time::sleep(LOOK).await;
         }
-        world.tell_to_form().await?;
+        world.request_forming().await?;
         let until = Instant::now() + FORM_WITHIN;
         while !world.up().iter().all(|(_, node)| node.is_ready()) {
             if Instant::now() > until {
@@ -132,7 +132,7 @@ impl World {
         Ok(world)
     }
 
-    async fn tell_to_form(&self) -> Result<(), Failure> {
+    async fn request_forming(&self) -> Result<(), Failure> {
         let nodes = self.up();
         let first = (0..).zip(&nodes).map(|(ordinal, (_, node))| FirstNode { ordinal, uuid: node.uuid(), zone: None });
         let user = FirstUser { name: USER.into(), password: USER.into(), loopback_only: false };

@@ -164,21 +164,21 @@ impl FakeBroker {
     /// Holds publishes, and tells every session why.
     pub fn block(&self, reason: &str) {
         self.hold_publishes();
-        self.tell_all(|| Event::Blocked(reason.to_owned()));
+        self.notify_sessions_of(|| Event::Blocked(reason.to_owned()));
     }
 
     /// Publishing goes on, which every session is told.
     pub fn unblock(&self) {
         self.release_publishes();
-        self.tell_all(|| Event::Unblocked);
+        self.notify_sessions_of(|| Event::Unblocked);
     }
 
     /// Tells every session to let its client go.
     pub fn close_all(&self, reason: &str) {
-        self.tell_all(|| Event::Closing(reason.to_owned()));
+        self.notify_sessions_of(|| Event::Closing(reason.to_owned()));
     }
 
-    fn tell_all(&self, event: impl Fn() -> Event) {
+    fn notify_sessions_of(&self, event: impl Fn() -> Event) {
         for session in self.shared.state().sessions.values() {
             // A session that ends just now needs no events.
             let _ = session.send(event());

@@ -5,7 +5,7 @@ use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 use super::{
     Found, RestoreTarget, find,
     history::{goes_on, last_command_at},
-    others::{tell_of_named, tell_of_taken},
+    others::{report_chosen_folder, report_named_folder},
 };
 use crate::{
     archiving::{ArchiveOpener, SourceError, read_to_restore},
@@ -28,7 +28,7 @@ pub(crate) async fn find_in(
     let is_one = |folder: &String| folder.strip_prefix(named.cluster()).is_some_and(|rest| rest == "/shards");
     if folders.iter().any(is_one) {
         let mut found = find(&named, target, allow_partial).await?;
-        tell_of_named(&mut found, &named).await;
+        report_named_folder(&mut found, &named).await;
         return Ok(found);
     }
     let mut archives = Vec::new();
@@ -86,7 +86,7 @@ pub(crate) async fn find_in(
                 }
             }
         }
-        tell_of_taken(&mut found, target, &archives, tried).await;
+        report_chosen_folder(&mut found, target, &archives, tried).await;
         return Ok(found);
     }
     Err(why)

@@ -24,13 +24,13 @@ const LATER: &str = "a later cluster of that name is passed over";
 type Folder = (ClusterRecord, Archive);
 
 /// Adds the warnings for an explicitly named folder.
-pub(super) async fn tell_of_named(found: &mut Found, named: &Archive) {
+pub(super) async fn report_named_folder(found: &mut Found, named: &Archive) {
     let sentence = if_known(later_than(named)).await;
     tell(found, sentence);
 }
 
 /// Adds the warnings for having chosen index `taken` of `folders`, which are sorted newest first.
-pub(super) async fn tell_of_taken(found: &mut Found, target: &RestoreTarget, folders: &[Folder], taken: usize) {
+pub(super) async fn report_chosen_folder(found: &mut Found, target: &RestoreTarget, folders: &[Folder], taken: usize) {
     let Some((later, [own, earlier @ ..])) = folders.split_at_checked(taken) else { return };
     // Naming a backup is an explicit choice.
     if !matches!(target, RestoreTarget::Backup(_)) {
@@ -314,7 +314,7 @@ mod tests {
             std::fs::rename(&shards, &aside).unwrap();
             std::os::unix::fs::symlink(&shards, &shards).unwrap();
             let (mut for_good, mut for_a_while) = (found.clone(), found.clone());
-            tell_of_taken(&mut for_good, &RestoreTarget::Latest, &folders, 0).await;
+            report_chosen_folder(&mut for_good, &RestoreTarget::Latest, &folders, 0).await;
             let unknown = format!("{name} (it cannot be listed: whether it has anything is not known)");
             let expected: Vec<String> = all.iter().map(|said| said.replace(name, &unknown)).collect();
             assert_eq!(for_good.restoration.missing, expected);
@@ -323,7 +323,7 @@ mod tests {
                 std::fs::remove_file(&shards).unwrap();
                 std::fs::rename(&aside, &shards).unwrap();
             };
-            let telling = tell_of_taken(&mut for_a_while, &RestoreTarget::Latest, &folders, 0);
+            let telling = report_chosen_folder(&mut for_a_while, &RestoreTarget::Latest, &folders, 0);
             futures::future::join(telling, comes_back).await;
             assert_eq!(for_a_while.restoration.missing, all);
         }

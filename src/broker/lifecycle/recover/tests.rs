@@ -155,7 +155,7 @@ impl Receive for Has {
         Ok(encode(&Reply::Shard { there: true, stuck: false, last: self.1, sides: vec![self.2.clone()], had: (0, 0) }))
     }
 
-    fn tell(&self, _: &Hello, _: Bytes) {}
+    fn notify(&self, _: &Hello, _: Bytes) {}
 
     fn reachable(&self, _: u64, _: bool) {}
 

@@ -160,7 +160,7 @@ pub(crate) async fn look_after(
         let backups = backups::carry_out(resource, cluster, observed, Timestamp::now(), context);
         aside("backups", cluster, context, done, backups).await;
     }
-    tell_who_may_log_in(resource, &own, observed, context, done).await;
+    send_users(resource, &own, observed, context, done).await;
     done.virtual_hosts = virtual_hosts::reconcile(resource, cluster, &own, observed, context).await;
 }
 
@@ -170,20 +170,14 @@ pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observe
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     // Until then the Secrets may be somebody else's.
     if formation.is_some_and(|formation| formation.complete) && !resource.spec.paused {
-        tell_who_may_log_in(resource, &own_serving(resource, observed), observed, context, done).await;
+        send_users(resource, &own_serving(resource, observed), observed, context, done).await;
     }
 }
 
 /// Updates the users on the cluster's own brokers, regardless of any other brokers.
-async fn tell_who_may_log_in(
-    resource: &MessageQueue,
-    own: &[u32],
-    observed: &Observed,
-    context: &Context,
-    done: &mut Done,
-) {
+async fn send_users(resource: &MessageQueue, own: &[u32], observed: &Observed, context: &Context, done: &mut Done) {
     if !own.is_empty() {
-        tell_credentials(resource, own, observed, context, done).await;
+        send_credentials(resource, own, observed, context, done).await;
         remove_orphans(resource, own, observed, context).await;
     }
 }
@@ -271,7 +265,7 @@ fn credentials_version(observed: &Observed, members: Option<(usize, u64)>) -> Op
 /// the Secret or the membership changed, and when the brokers report a different stamp than they answered with. Also
 /// removes users whose `User` was deleted in the meantime. See
 /// docs/decisions/0041-brokers-say-which-default-user-they-have.md.
-async fn tell_credentials(
+async fn send_credentials(
     resource: &MessageQueue,
     own: &[u32],
     observed: &Observed,

@@ -157,8 +157,8 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
         }
         match write_and_act(resource, &cluster, &observed, &plan, &objects, &context, &mut done).await {
             Ok(written) if !written.is_empty() => {
-                tell_renewals(resource, &cluster, &plan, &context).await;
-                tell_made(resource, &observed, &written, &context).await;
+                report_renewals(resource, &cluster, &plan, &context).await;
+                report_recreated(resource, &observed, &written, &context).await;
                 // Read back what was just written before building on it.
                 context.snapshots.forget(&key);
                 let status = status::of(resource, &cluster, &observed, &plan, &done);
@@ -186,7 +186,7 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
 }
 
 /// Emits an event for each certificate that was just renewed.
-async fn tell_renewals(resource: &MessageQueue, cluster: &Cluster, plan: &Plan, context: &Context) {
+async fn report_renewals(resource: &MessageQueue, cluster: &Cluster, plan: &Plan, context: &Context) {
     for note in plan.certificates.renewed(cluster) {
         context.tell(resource, EventType::Normal, "CertificateRenewed", "Renew", note).await;
     }
@@ -227,7 +227,7 @@ async fn write_and_act(
 }
 
 /// Emits events for objects that were missing from a running cluster.
-async fn tell_made(resource: &MessageQueue, observed: &Observed, written: &[Written], context: &Context) {
+async fn report_recreated(resource: &MessageQueue, observed: &Observed, written: &[Written], context: &Context) {
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     if !formation.is_some_and(|formation| formation.complete) {
         return;

@@ -331,7 +331,7 @@ async fn no_restart_lets_a_drain_end_that_waits_for_a_broker_which_may_have_the_
 }
 
 /// Kubernetes says of every broker that it ends again and again.
-fn tell_of_crashes(world: &Shared) {
+fn report_crashes(world: &Shared) {
     let mut world = lock(world);
     for (name, _) in world.objects.of("pods") {
         world.objects.edit(&format!("pods/{name}"), |pod| {
@@ -364,7 +364,7 @@ async fn brokers_get_a_spec_that_was_set_right_though_a_drain_waits_for_another_
             make_cluster(&world, "Retain").await;
             end_all_brokers(&world, 3_600_000);
             if they_crash {
-                tell_of_crashes(&world);
+                report_crashes(&world);
             }
             pass(&world, MINUTE / 2).await;
             drain_machine_of(&world, held);

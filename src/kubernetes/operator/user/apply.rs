@@ -69,7 +69,7 @@ pub(crate) async fn carry_out(
             if matches!(outcome, Plan::Invalid(_) | Plan::VirtualHostNotFound(_) | Plan::BrokersTooOld)
                 && let Some(declaration) = only_password(user, observed, &declare.declaration)
             {
-                tell_password(resource, user, link, &declaration, context).await;
+                send_password(resource, user, link, &declaration, context).await;
             }
             outcome
         }
@@ -78,7 +78,7 @@ pub(crate) async fn carry_out(
 
 /// Updates the password of a user whose permissions were refused. The status still reports that refusal, and the full
 /// declaration is retried.
-async fn tell_password(
+async fn send_password(
     resource: &User,
     user: &CheckedUser,
     link: &UserLink,

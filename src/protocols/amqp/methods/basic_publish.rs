@@ -196,7 +196,7 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection.ask(number, connection.session.publish(message, partition, tag), published).await?;
     if connection.channels.is_busy(number) {
         connection.channel(number)?.publishing = true;
-        connection.tell_alarm();
+        connection.notify_of_alarm();
     }
     Ok(())
 }
@@ -214,7 +214,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             if mandatory {
                 // A return does not identify its publish, and lapin attributes it to the next confirm. So its own
                 // confirm must follow at once and cover no other publish: flush the decided confirms first.
-                connection.tell_confirms();
+                connection.report_confirms();
                 return_unroutable(connection, number, message);
             }
             Confirmation::Stored
@@ -227,7 +227,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         confirms.decide(own, outcome);
         connection.has_news(number);
         if is_returned {
-            connection.tell_confirms();
+            connection.report_confirms();
         }
     }
     Ok(())

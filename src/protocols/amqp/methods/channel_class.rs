@@ -72,7 +72,7 @@ pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
 ) -> Result<(), Stop> {
     // Send the decided confirms first.
-    connection.tell_confirms();
+    connection.report_confirms();
     let Some(channel) = connection.channels.put(number, ChannelState::Free) else {
         connection.send(number, ChannelCloseOk {});
         return Ok(());
@@ -88,7 +88,7 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let text = exception.text();
     tracing::info!(user = %connection.peer.user, channel = number, "closing a channel: {text}");
-    connection.tell_confirms();
+    connection.report_confirms();
     let Some(mut channel) = connection.channels.put(number, ChannelState::Closing) else { return Ok(()) };
     // A worker is refused again with every message, for as long as other clients use up the room.
     channel.unsettled.is_excused |= exception.is_lack_of_room();

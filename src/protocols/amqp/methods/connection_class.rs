@@ -16,7 +16,7 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     match method {
         Method::ConnectionClose(_) => {
             // Send the decided confirms before the answer.
-            connection.tell_confirms();
+            connection.report_confirms();
             Err(Stop::ClosedByClient)
         }
         Method::ConnectionUpdateSecret(_) => {

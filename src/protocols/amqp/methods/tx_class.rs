@@ -83,7 +83,7 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection.ask(number, connection.session.commit(Transaction { publishes, settlements }), answer).await?;
     if has_publishes && connection.channels.is_busy(number) {
         connection.channel(number)?.publishing = true;
-        connection.tell_alarm();
+        connection.notify_of_alarm();
     }
     Ok(())
 }

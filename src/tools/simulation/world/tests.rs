@@ -34,7 +34,7 @@ fn a_cluster_is_formed_while_its_operator_waits_where_every_lookup_is_slow() {
     let story = || async {
         let world = with_slow_lookups(&[0, 1, 2, 3, 4]).await;
         let begun = Instant::now();
-        world.tell_to_form().await.unwrap();
+        world.request_forming().await.unwrap();
         assert!(begun.elapsed() < Duration::from_secs(20), "it took {:?}", begun.elapsed());
     };
     on_own_thread(1, None, story).unwrap();

@@ -285,7 +285,7 @@ impl Mover<'_> {
             // Publish before checking the delivery limit: RabbitMQ drops messages at their limit when they are
             // requeued.
             self.carry(&messages).await?;
-            self.tell_of_dropped(&messages);
+            self.report_dropped(&messages);
             may_go_on = self.refuse_worn_out(&messages);
         }
         if let Some(totals) = totals {
@@ -441,7 +441,7 @@ impl Mover<'_> {
     }
 
     /// Reports how many of the copied `messages` are at their delivery limit.
-    fn tell_of_dropped(&self, messages: &[Message]) {
+    fn report_dropped(&self, messages: &[Message]) {
         let Some(limit) = self.limit else { return };
         let dropped = messages.iter().filter(|message| message.deliveries >= limit).count();
         if dropped > 0 {
