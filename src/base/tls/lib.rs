@@ -1,8 +1,8 @@
 //! TLS: reloads certificates from files while the process runs, and issues certificates.
 //!
 //! ```text
-//!   tls.crt, tls.key, ca.crt --read--> Files --check--> Identity --+--> ClientSide   (listeners for clients)
-//!      (a mounted Secret)                                          +--> ClusterSide  (links between brokers, admin API)
+//!   tls.crt, tls.key, ca.crt --read--> Files --check--> Identity --+--> ClientTlsConfig   (listeners for clients)
+//!      (a mounted Secret)                                          +--> ClusterTlsConfig  (links between brokers, admin API)
 //!                ^                                                        ^
 //!                +------- looked at every second by Reloaded -------------+
 //!
