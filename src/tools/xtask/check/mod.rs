@@ -8,6 +8,7 @@ pub(crate) mod generated;
 mod licences;
 mod links;
 mod rooms;
+mod sizes;
 mod sources;
 mod words;
 
@@ -27,6 +28,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("floors", floors::check),
     ("rooms", rooms::check),
     ("words", words::check),
+    ("sizes", sizes::check),
     ("links of the pages", links::check),
     ("lints", lints),
     ("docs", docs),
