@@ -465,3 +465,13 @@ async fn a_consumer_that_is_alone_on_a_channel_that_a_get_has_filled_keeps_nothi
     idle.consume(1, "q", "idle").await;
     assert_eq!(timeout(Duration::from_secs(11), idle.delivered(1)).await.unwrap().1, "2");
 }
+
+#[tokio::test]
+async fn a_consumer_with_no_local_receives_what_its_own_connection_publishes() {
+    let broker = FakeBroker::new();
+    let mut client = with_messages(&broker, 0).await;
+    let consume = BasicConsume { queue: "q".into(), no_local: true, ..Default::default() };
+    assert!(matches!(client.ask(1, consume).await, Method::BasicConsumeOk(_)));
+    client.publish(1, "q", b"own").await;
+    assert_eq!(client.delivered(1).await, (1, "own".to_owned()));
+}
