@@ -189,7 +189,7 @@ mod tests {
         let node = node().await;
         catalogue_of(&node).await;
         let (queue, session) = (form_with_queue(&node, None), session_at(&node));
-        let large = Message { body: vec![0; 1 << 20].into(), ..message() };
+        let large = Message { body: vec![0; 4 << 20].into(), ..message() };
         node.shards.put(queue.shard, None, |commands| commands.enqueue(queue.id, &large));
         tokio::time::pause();
         let waited = tokio::time::timeout(2 * PATIENCE, session.until_room_in(queue.shard)).await;
