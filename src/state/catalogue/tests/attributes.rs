@@ -34,12 +34,24 @@ fn a_topic_changes_its_queue_while_clients_declare_what_they_did() {
 }
 
 #[test]
-fn a_queue_that_a_client_made_anew_is_drift_until_it_has_the_attributes() {
-    let machine =
-        &mut formed([topic(set!(delay: 1)), delete_queue("paid"), queue("paid"), bind("life", "paid", "paid", "")]);
-    assert_eq!(machine.catalogue.drift(&life()), "queue paid has other attributes");
-    accept(machine, topic(set!(delay: 1)));
-    assert_eq!(machine.catalogue.drift(&life()), "");
+fn a_queue_that_a_client_recreates_has_the_attributes_of_its_topic_at_once() {
+    let wanted = set!(max_length: 1000, dead_letter_exchange: "dead".into());
+    for declaration in [queue("paid"), queue_with("paid", set!(max_length: 1))] {
+        let machine = &mut formed([topic(wanted.clone()), delete_queue("paid"), declaration]);
+        assert_eq!(effective(machine, "paid"), wanted);
+        accept(machine, queue_with("paid", wanted.clone()));
+        accept(machine, bind("life", "paid", "paid", ""));
+        assert_eq!(machine.catalogue.drift(&life()), "");
+    }
+}
+
+#[test]
+fn a_queue_that_a_topic_cannot_adopt_gets_none_of_its_attributes() {
+    let (virtual_host, name) = ("/".to_owned(), "paid".to_owned());
+    let temporary =
+        Command::DeclareQueue { virtual_host, name, durable: true, auto_delete: true, exclusive: None, mirrors: None };
+    let machine = &formed([topic(set!(max_length: 1)), delete_queue("paid"), temporary]);
+    assert_eq!(effective(machine, "paid"), set!());
 }
 
 #[test]
