@@ -63,6 +63,7 @@ impl Catalogue {
         let QueueSpec { name, durable, auto_delete, exclusive, mirrors, arguments } = queue;
         let answer = self.declare_queue(host, &name, durable, auto_delete, exclusive, mirrors);
         self.record_arguments(host, &name, arguments);
+        self.inherit_topic_attributes(host, &name);
         answer
     }
 

@@ -56,13 +56,7 @@ impl Catalogue {
             if id > last_queue {
                 self.record_arguments(&host, queue, QueueAttributes::default());
             }
-            if !self.has_topic_attributes(id, attributes.get(queue)) {
-                self.change_queue_rules(id, |rules| {
-                    rules.of_topic = attributes.get(queue).cloned().unwrap_or_default();
-                    rules.ever_of_topic = rules.of_topic.clone().or(std::mem::take(&mut rules.ever_of_topic));
-                });
-                self.comparisons.forget_those_with(&host, queue);
-            }
+            self.set_topic_attributes(&host, queue, id, attributes.get(queue));
         }
         if attributes.is_empty() {
             self.extensions.topics.remove(&(host, name));
@@ -70,6 +64,30 @@ impl Catalogue {
             self.extensions.topics.insert((host, name), attributes);
         }
         answer
+    }
+
+    /// Gives a queue that a client has recreated the attributes of its topic. The client uses the queue before the topic
+    /// is declared again.
+    pub(crate) fn inherit_topic_attributes(&mut self, host: &str, name: &str) {
+        let Some(id) = self.queue(host, name).filter(|queue| self.fits_a_topic(queue)).map(|queue| queue.id) else {
+            return;
+        };
+        let wanted = self
+            .comparisons
+            .declaring(host, name)
+            .find_map(|topic| self.extensions.topics.get(&(host.to_owned(), topic.clone()))?.get(name).cloned());
+        self.set_topic_attributes(host, name, id, wanted.as_ref());
+    }
+
+    fn set_topic_attributes(&mut self, host: &str, name: &str, id: u64, wanted: Option<&QueueAttributes>) {
+        if self.has_topic_attributes(id, wanted) {
+            return;
+        }
+        self.change_queue_rules(id, |rules| {
+            rules.of_topic = wanted.cloned().unwrap_or_default();
+            rules.ever_of_topic = rules.of_topic.clone().or(std::mem::take(&mut rules.ever_of_topic));
+        });
+        self.comparisons.forget_those_with(host, name);
     }
 
     /// Returns whether the attributes that a topic has given `queue` equal `wanted`.

@@ -184,7 +184,7 @@ impl Catalogue {
     }
 
     /// Whether a queue is of the kind that a topic creates or adopts.
-    fn fits_a_topic(&self, queue: &QueueRecord) -> bool {
+    pub(crate) fn fits_a_topic(&self, queue: &QueueRecord) -> bool {
         let is_log = self.logs.queues.contains_key(&queue.id);
         unfit_property(queue).is_none() && !is_log
     }
