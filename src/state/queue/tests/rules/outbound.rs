@@ -201,6 +201,29 @@ fn reject_publish_dlx_refuses_and_dead_letters() {
 }
 
 #[test]
+fn a_full_target_dead_letters_only_what_its_source_does_not_retry() {
+    let mut source = with_dead_letters();
+    route(&mut source, &[B.into()]);
+    // A queue without `at-least-once` shares the flow.
+    source.configure(C, |it| it.dead_letter_exchange = Some("dlx".into()));
+    source.put(C, &[message("c")]);
+    source.write(|commands| commands.discard(C, &[1]));
+    let routes = source.routes(C, 0, &[B.into()]).unwrap();
+    source.write(|commands| commands.route(routes));
+    let mut target = Shard::with(B, |it| {
+        it.dead_letter_exchange = Some("dlx".into());
+        (it.max_length, it.overflow) = (Some(1), Some(Overflow::RejectPublishDlx));
+    });
+    forward(&mut source, &mut target, B);
+    assert_eq!((source.machine.kept_dead_letters(A), source.dropped, target.machine.outbound()), (1, 0, 1));
+    target.write(|commands| commands.accept(B, &[1]));
+    source.time += 30_000;
+    route(&mut source, &[B.into()]);
+    forward(&mut source, &mut target, B);
+    assert!(target.bodies(B) == ["b"] && source.kept.is_empty());
+}
+
+#[test]
 fn delayed_messages_go_out_when_due_and_are_deleted_with_their_queue() {
     let (mut source, mut target) = (Shard::new(), Shard::new());
     let messages = [("year", u64::MAX), ("c", 20), ("a", 10), ("b", 10)];
