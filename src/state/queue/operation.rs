@@ -105,6 +105,8 @@ pub(crate) enum Operation {
     SkipSequences,
     /// A restore ends here. Queues that are over their limits get an allowance.
     Restored,
+    /// The source retries these sequences of the request's next `Forward` if they are refused. They ascend.
+    Retries(Vec<u64>),
 }
 
 /// All of these need level 9.
@@ -157,7 +159,10 @@ impl CommandWriter {
 
     /// At the target: stores those of the messages that it has not seen. The result is a [`Receipt`].
     pub fn forward(&mut self, shipment: &Shipment) {
-        let Shipment { flow, sequences, publishes } = shipment;
+        let Shipment { flow, sequences, retries, publishes } = shipment;
+        if !retries.is_empty() {
+            self.operation(&Operation::Retries(retries.clone()), &[]);
+        }
         self.operation(&Operation::Forward { flow: *flow, sequences: sequences.clone() }, publishes);
     }
 

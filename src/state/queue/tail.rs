@@ -129,6 +129,7 @@ fn kept_of(
         | Operation::Inquire(_)
         | Operation::Forget(_)
         | Operation::Replayed
+        | Operation::Retries(_)
         | Operation::Restored => None,
     }
 }

@@ -26,6 +26,8 @@ const ROUTED_COPIES: usize = 32_768;
 struct Item {
     letter: Letter,
     config: Option<Arc<QueueConfig>>,
+    /// Whether its queue retries it if it is refused.
+    is_retried: bool,
     stored: Option<Bytes>,
 }
 
@@ -67,9 +69,11 @@ impl<K> Batch<K> {
         let mut batch = Self { kind, items: Vec::new(), unread: BTreeMap::new(), read: 0, read_bytes: 0 };
         let mut bytes = 0;
         for letter in letters.take(BATCH_MESSAGES) {
-            let config = outbound.origins.get(&letter.origin).and_then(|origin| origin.config_of(&letter));
+            let origin = outbound.origins.get(&letter.origin);
+            let config = origin.and_then(|origin| origin.config_of(&letter));
+            let is_retried = origin.and_then(|origin| origin.config.as_deref()).is_some_and(QueueConfig::retries);
             batch.unread.entry(letter.place.entry).or_default().push(batch.items.len());
-            batch.items.push(Item { letter, config, stored: None });
+            batch.items.push(Item { letter, config, is_retried, stored: None });
             bytes += letter.bytes as usize;
             if bytes >= BATCH_BYTES {
                 break;
@@ -185,7 +189,7 @@ impl Batch<Flow> {
     /// nothing may overtake it.
     #[must_use]
     pub fn ship(self, is_for_log: bool) -> Option<Shipment> {
-        let (mut sequences, mut publishes, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut sequences, mut retries, mut publishes, mut bytes) = (Vec::new(), Vec::new(), Vec::new(), 0);
         for item in &self.items {
             let Some(mut message) = item.message() else { break };
             // A time to live would give the log rules, and only its retention may remove messages.
@@ -198,9 +202,12 @@ impl Batch<Flow> {
                 break;
             }
             sequences.push(item.letter.key);
+            if item.is_retried {
+                retries.push(item.letter.key);
+            }
             publishes.push(publish);
         }
-        (!publishes.is_empty()).then_some(Shipment { flow: self.kind, sequences, publishes })
+        (!publishes.is_empty()).then_some(Shipment { flow: self.kind, sequences, retries, publishes })
     }
 
     /// Returns the receipt for a target queue that is deleted. Nothing needs to be read for it.
@@ -243,5 +250,7 @@ impl Routes {
 pub struct Shipment {
     pub(crate) flow: Flow,
     pub(crate) sequences: Vec<u64>,
+    /// The sequences that the source retries if they are refused.
+    pub(crate) retries: Vec<u64>,
     pub(crate) publishes: Vec<Publish>,
 }

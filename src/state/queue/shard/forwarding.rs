@@ -126,6 +126,7 @@ impl ShardMachine {
         publishes: &mut Vec<Publish>,
         applying: &mut Applying<'_>,
     ) -> Receipt {
+        let retries = mem::take(&mut applying.retries);
         let (upto, is_gone) = (sequences.last().copied().unwrap_or(0), self.is_gone(flow.queue()));
         let mut receipt = Receipt { flow, upto, refused: BTreeSet::new(), is_gone };
         if is_gone {
@@ -139,10 +140,12 @@ impl ShardMachine {
         for (publish, &sequence) in publishes.drain(..sequences.len().min(publishes.len())).zip(sequences) {
             if sequence > guard.upto {
                 guard.upto = sequence;
+                let is_retried = retries.binary_search(&sequence).is_ok();
+                let admission = if is_retried { Admission::IfRoomOrRetried } else { Admission::IfRoom };
                 for target in publish.targets {
                     // A message that the target queue has dead-lettered itself is already outbound, and must not be
                     // sent again.
-                    if self.store(target, &publish.message, Admission::IfRoom, applying) == Stored::Refused {
+                    if self.store(target, &publish.message, admission, applying) == Stored::Refused {
                         guard.refused.insert(sequence);
                     }
                 }

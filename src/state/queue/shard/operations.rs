@@ -19,6 +19,8 @@ pub(super) struct Applying<'a> {
     pub(super) command: usize,
     /// See [`Operation::Replayed`].
     pub(super) is_replayed: bool,
+    /// See [`Operation::Retries`].
+    pub(super) retries: Vec<u64>,
     /// The positions of commands, and the queues that have refused their messages, in order.
     pub(super) refused: Vec<(usize, QueueId)>,
     results: Vec<CommandResult>,
@@ -26,7 +28,15 @@ pub(super) struct Applying<'a> {
 
 impl<'a> Applying<'a> {
     pub(super) fn new(at: EntryMetadata, effects: &'a mut Effects) -> Self {
-        Self { at, effects, command: 0, is_replayed: false, refused: Vec::new(), results: Vec::new() }
+        Self {
+            at,
+            effects,
+            command: 0,
+            is_replayed: false,
+            retries: Vec::new(),
+            refused: Vec::new(),
+            results: Vec::new(),
+        }
     }
 
     /// Returns the results of the request that has `commands`. Its publishes are only counted if one was refused.
@@ -90,6 +100,7 @@ impl ShardMachine {
             }
             Operation::SkipSequences => self.outbound.skip_sequences(applying.at.time),
             Operation::Route(routes) => self.route(routes, applying.effects),
+            Operation::Retries(sequences) => applying.retries = sequences,
             Operation::Forward { flow, sequences } => {
                 return Some(CommandResult::Forwarded(self.forward(flow, &sequences, publishes, applying)));
             }

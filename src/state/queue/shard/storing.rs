@@ -14,6 +14,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
     IfRoom,
+    /// The sender retries a refused message, so the queue does not dead-letter it.
+    IfRoomOrRetried,
     Always,
 }
 
@@ -76,7 +78,10 @@ impl ShardMachine {
             stored.make_rules(self.pages.as_ref()).summary.is_reordered |= target.is_delayed;
         }
         let place = stored.use_ordinal(at.entry);
-        if admission == Admission::IfRoom && !applying.is_replayed && stored.refuses(Amount::one(facts.body_bytes)) {
+        if admission != Admission::Always && !applying.is_replayed && stored.refuses(Amount::one(facts.body_bytes)) {
+            if admission == Admission::IfRoomOrRetried {
+                return Stored::Refused;
+            }
             let rules = stored.rules().filter(|rules| rules.overflow() == Some(Overflow::RejectPublishDlx));
             let Some(config) = rules.and_then(|rules| rules.dead_letters()) else { return Stored::Refused };
             let letter = Letter { reason: Reason::MaxLength, time: now, ..Letter::new(queue, 0, place, bytes) };
