@@ -224,6 +224,19 @@ fn a_full_target_dead_letters_only_what_its_source_does_not_retry() {
 }
 
 #[test]
+fn a_full_target_dead_letters_what_its_source_has_stopped_retrying() {
+    let mut source = with_dead_letters();
+    route(&mut source, &[B.into()]);
+    source.configure(A, |_| {});
+    let mut target = Shard::with(B, |it| {
+        it.dead_letter_exchange = Some("dlx".into());
+        (it.max_length, it.overflow) = (Some(1), Some(Overflow::RejectPublishDlx));
+    });
+    forward(&mut source, &mut target, B);
+    assert_eq!((source.machine.outbound(), source.dropped, target.machine.outbound()), (0, 0, 1));
+}
+
+#[test]
 fn delayed_messages_go_out_when_due_and_are_deleted_with_their_queue() {
     let (mut source, mut target) = (Shard::new(), Shard::new());
     let messages = [("year", u64::MAX), ("c", 20), ("a", 10), ("b", 10)];
