@@ -65,13 +65,17 @@ pub struct Batch<K> {
 }
 
 impl<K> Batch<K> {
-    pub(crate) fn new(kind: K, letters: impl Iterator<Item = Letter>, outbound: &Outbound) -> Option<Self> {
+    pub(crate) fn new(
+        kind: K,
+        letters: impl Iterator<Item = Letter>,
+        outbound: &Outbound,
+        retries: impl Fn(&Letter) -> bool,
+    ) -> Option<Self> {
         let mut batch = Self { kind, items: Vec::new(), unread: BTreeMap::new(), read: 0, read_bytes: 0 };
         let mut bytes = 0;
         for letter in letters.take(BATCH_MESSAGES) {
-            let origin = outbound.origins.get(&letter.origin);
-            let config = origin.and_then(|origin| origin.config_of(&letter));
-            let is_retried = origin.and_then(|origin| origin.config.as_deref()).is_some_and(QueueConfig::retries);
+            let config = outbound.origins.get(&letter.origin).and_then(|origin| origin.config_of(&letter));
+            let is_retried = retries(&letter);
             batch.unread.entry(letter.place.entry).or_default().push(batch.items.len());
             batch.items.push(Item { letter, config, is_retried, stored: None });
             bytes += letter.bytes as usize;

@@ -35,7 +35,8 @@ impl ShardMachine {
         let now = if is_delayed { now } else { self.now(now) };
         let letters =
             schedule.rows.iter().take_while(|letter| letter.due() <= now).map(|letter| origin.epochs.stamp(letter));
-        Batch::new(Due { origin: queue, version: origin.version, is_delayed }, letters, &self.outbound)
+        let due = Due { origin: queue, version: origin.version, is_delayed };
+        Batch::new(due, letters, &self.outbound, |letter| self.retries(letter))
     }
 
     /// Returns the flows in which routed messages wait.
@@ -46,7 +47,7 @@ impl ShardMachine {
     /// Returns the first messages of a flow. They stay the first until their receipt is applied.
     #[must_use]
     pub fn pending(&self, flow: Flow) -> Option<Batch<Flow>> {
-        Batch::new(flow, self.outbound.flows.get(&flow)?.iter(), &self.outbound)
+        Batch::new(flow, self.outbound.flows.get(&flow)?.iter(), &self.outbound, |letter| self.retries(letter))
     }
 
     /// Returns whether a queue may have letters that died by this time, in milliseconds since 1970, and are being routed or sent.
