@@ -1,4 +1,4 @@
-//! A log with every command of level 9, and the snapshots that it leads to.
+//! Two logs with the commands of level 9, and the snapshots that they lead to.
 
 use ferrymq_core::*;
 use ferrymq_queue::*;
@@ -15,6 +15,20 @@ fn the_snapshots_of_level_9_keep_their_bytes() {
 #[ignore = "has written the log of level 9"]
 fn write() {
     let (path, log) = (Path::new(FOLDER).join("level-9.log"), story());
+    record_as(&path, &log);
+    fs::write(path.with_extension("snapshots"), snapshots(&log)).unwrap();
+}
+
+#[test]
+fn snapshots_with_epochs_and_allowances_keep_their_bytes() {
+    let path = Path::new(FOLDER).join("level-9-extensions.log");
+    assert!(snapshots(&read(&path)) == fs::read_to_string(path.with_extension("snapshots")).unwrap());
+}
+
+#[test]
+#[ignore = "writes the second log of level 9"]
+fn write_extensions() {
+    let (path, log) = (Path::new(FOLDER).join("level-9-extensions.log"), story_of_extensions());
     record_as(&path, &log);
     fs::write(path.with_extension("snapshots"), snapshots(&log)).unwrap();
 }
@@ -135,4 +149,58 @@ fn story() -> Vec<Entry> {
     let tail = story.log.entries.last_mut().unwrap();
     tail.bytes = only_published(tail.bytes.clone(), |_, _| true, |_| Some(QueueAttributes::default()));
     story.log.entries
+}
+
+/// Covers the operations `SkipSequences`, `Retries` and `Restored`, and snapshots with epochs and an allowance.
+fn story_of_extensions() -> Vec<Entry> {
+    let [work, dead] = [1, 2].map(|number| QueueId::new(number).unwrap());
+    let (mut story, cluster) = (Story::default(), ClusterTag::of("cluster"));
+    let config = |name: &str, revision, attributes| QueueConfig {
+        revision,
+        virtual_host: VirtualHostName::root(),
+        name: QueueName::new(name).unwrap(),
+        attributes,
+    };
+    let source = |exchange: &str| QueueAttributes {
+        dead_letter_exchange: Some(exchange.into()),
+        dead_letter_strategy: Some(DeadLetterStrategy::AtLeastOnce),
+        ..QueueAttributes::default()
+    };
+    let target = QueueAttributes { max_length: Some(1), overflow: Some(Overflow::RejectPublishDlx), ..source("other") };
+    story.write(&|commands| {
+        commands.configure(work, &config("work", 1, source("first")), None);
+        commands.configure(dead, &config("dead", 1, target.clone()), None);
+        (0..6).for_each(|number| commands.put(&[work.into()], &message("work", number)));
+    });
+    // Each dead letter is routed in an epoch of its own.
+    for (number, exchange) in [(1, "second"), (2, "third")] {
+        story.write(&|commands| commands.discard(work, &[number]));
+        let due = story.machine.due(work, story.machine.now(0)).unwrap();
+        let mut router = story.read(due).into_router(Incarnation { cluster, shard: 1 });
+        while router.next_message().is_some() {
+            router.assign(vec![dead.into()]);
+        }
+        let routes = router.finish().unwrap();
+        story.write(&|commands| {
+            commands.skip_sequences();
+            commands.route(routes.clone());
+        });
+        story.write(&|commands| commands.configure(work, &config("work", number + 1, source(exchange)), None));
+    }
+    // The target refuses the second one, and does not dead-letter it, as the source retries it.
+    let flow = story.machine.flows().next().unwrap();
+    let shipment = story.read(story.machine.pending(flow).unwrap()).ship(false).unwrap();
+    let Some(CommandResult::Forwarded(receipt)) = story.write(&|commands| commands.forward(&shipment)) else {
+        panic!("no receipt")
+    };
+    story.write(&|commands| commands.complete(receipt.clone()));
+    assert_eq!((story.machine.kept_dead_letters(work), story.machine.kept_dead_letters(dead)), (1, 0));
+    // A restore with lower limits grants an allowance, which shrinks as the queue drains.
+    let limited = QueueAttributes { max_length: Some(1), max_length_bytes: Some(10), ..source("third") };
+    let Story { mut log, machine } = story;
+    let restored = end_of_restore(&machine, log.entries.len() as u64, &[(work, config("work", 4, limited))]);
+    log.entry(&[]);
+    log.entries.last_mut().unwrap().bytes = restored.unwrap();
+    log.entry(&[(2, 1, &|commands| commands.accept(work, &[3, 4]))]);
+    log.entries
 }
