@@ -216,7 +216,7 @@ fn a_restored_queue_keeps_its_messages_under_the_lower_limit_of_an_earlier_catal
             shard.apply(entry.repeat(2).into());
         }
         shard.write(|commands| commands.configure(A, &earlier, None));
-        shard.enforce();
+        let _ = shard.enforce();
         assert_eq!(shard.bodies(A), ["a", "b", "c"]);
     }
 }
