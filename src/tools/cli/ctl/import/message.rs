@@ -207,6 +207,16 @@ mod tests {
     }
 
     #[test]
+    fn a_message_keeps_the_cc_keys_that_route_its_dead_letter() {
+        let mut table = FieldTable::default();
+        table.insert("CC".into(), AMQPValue::FieldArray(vec![AMQPValue::LongString("audit".into())].into()));
+        let given = BasicProperties::default().with_headers(table);
+        let copied = message(given.clone());
+        assert_eq!(copied.check("mover"), Ok(()));
+        assert_eq!((copied.properties, copied.without), (given, Without::default()));
+    }
+
+    #[test]
     fn what_is_not_carried_over_is_left_out_and_counted() {
         let given = BasicProperties::default()
             .with_expiration("1000".into())
