@@ -14,9 +14,10 @@ use super::digest::Digest;
 const ADDED: [&str; 2] = [DELIVERIES, "x-acquired-count"];
 /// The header with the delivery count.
 const DELIVERIES: &str = "x-delivery-count";
-/// The headers with further destinations of a message. It was routed there already, and FerryMQ would route it there
-/// again.
-const COPIES: [&str; 2] = ["CC", "BCC"];
+/// The header with further routing keys. It is kept, because they also route the message's dead letter.
+const CC: &str = "CC";
+/// The header with hidden routing keys. FerryMQ removes it, so a message with it would be read back with another digest.
+const BCC: &str = "BCC";
 
 /// How many messages were moved without something that FerryMQ does not take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,7 +26,7 @@ pub(super) struct Without {
     pub(super) expiration: u64,
     /// `user-id`, if it names a user other than the importing one.
     pub(super) user: u64,
-    /// The headers `CC` and `BCC`.
+    /// The header `BCC`, or a `CC` that is not an array.
     pub(super) copies: u64,
 }
 
@@ -94,6 +95,12 @@ impl Message {
         }
     }
 
+    /// Returns whether it came by the default exchange, and that would route it to `queue` alone.
+    pub(super) fn names_only(&self, queue: &str) -> bool {
+        let has_cc = self.properties.headers().as_ref().is_some_and(|headers| headers.inner().contains_key(CC));
+        self.exchange.as_str().is_empty() && self.routing_key.as_str() == queue && !has_cc
+    }
+
     /// Bytes of its body.
     pub(super) fn bytes(&self) -> u64 {
         u64::try_from(self.body.len()).unwrap_or(u64::MAX)
@@ -158,7 +165,7 @@ fn taken(given: &BasicProperties, user: &str) -> (BasicProperties, Without) {
 fn headers_taken(given: &FieldTable, without: &mut Without) -> FieldTable {
     let mut taken = FieldTable::default();
     for (name, value) in given {
-        if COPIES.contains(&name.as_str()) {
+        if name.as_str() == BCC || (name.as_str() == CC && !matches!(value, AMQPValue::FieldArray(_))) {
             without.copies = 1;
         } else if !ADDED.contains(&name.as_str()) {
             taken.insert(name.clone(), value.clone());
@@ -212,6 +219,8 @@ mod tests {
         table.insert("CC".into(), AMQPValue::FieldArray(vec![AMQPValue::LongString("audit".into())].into()));
         let given = BasicProperties::default().with_headers(table);
         let copied = message(given.clone());
+        assert!(message(BasicProperties::default()).names_only("key"));
+        assert!(!copied.names_only("key"), "the default exchange would route it to `audit` again");
         assert_eq!(copied.check("mover"), Ok(()));
         assert_eq!((copied.properties, copied.without), (given, Without::default()));
     }

@@ -139,7 +139,7 @@ fn sentences(row: &Row) -> Vec<String> {
     };
     without(reached.without.expiration, "their expiration: the way of their dead letters is not carried over");
     without(reached.without.user, "their user-id, which FerryMQ takes only of the user who publishes");
-    without(reached.without.copies, "their headers CC and BCC; where these lead to, RabbitMQ had sent them already");
+    without(reached.without.copies, "their header BCC, or a CC that is not an array");
     if reached.doubled > 0 {
         told.push(format!(
             "{queue}: up to {} messages may be there twice, as it was stopped or cut off, or RabbitMQ handed them out again",

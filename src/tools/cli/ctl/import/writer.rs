@@ -63,10 +63,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn publish_one(&mut self, message: &Message) -> Result<PublisherConfirm, ImportError> {
-        // A message that was published to the queue by name is published the same way. All others keep their routing
-        // key.
-        let by_name = message.exchange.as_str().is_empty() && message.routing_key.as_str() == self.queue;
-        let exchange = if by_name { "".into() } else { self.carrier().await? };
+        // The carrier lets a message keep its routing keys without being routed by them again.
+        let exchange = if message.names_only(self.queue) { "".into() } else { self.carrier().await? };
         // Nothing may get lost on the way to the queue.
         let options = BasicPublishOptions { mandatory: true, ..Default::default() };
         let (key, properties) = (message.routing_key.clone(), message.properties.clone());
