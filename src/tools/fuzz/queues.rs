@@ -17,9 +17,12 @@ use crate::{of_parts, of_texts, parts};
 
 /// The first queue of all.
 const QUEUE: QueueId = QueueId::MIN;
-/// A log with every command of level 9. Each line ends with an entry of one request.
-const LEVEL_9: &str = include_str!("../../state/queue/tests/recorded/level-9.log");
-/// The term of that log, the time of its first entry, and the time between two: its commands depend on these.
+/// Together these logs have every command of level 9. Each line ends with an entry of one request.
+const LEVEL_9: [&str; 2] = [
+    include_str!("../../state/queue/tests/recorded/level-9.log"),
+    include_str!("../../state/queue/tests/recorded/level-9-extensions.log"),
+];
+/// The term of those logs, the time of their first entry, and the time between two: their commands depend on these.
 const TERM: u64 = 3;
 const TIME: u64 = 1_700_000_000_010;
 const TICK: u64 = 10;
@@ -74,10 +77,12 @@ pub(crate) fn logs() -> Vec<Vec<u8>> {
         commands.take().to_vec()
     });
     let head = request(1, 1, Bytes::new()).len();
-    let entries = LEVEL_9.lines().filter_map(|line| line.rsplit(' ').next());
-    let recorded: Vec<Vec<u8>> = entries.map(|entry| from_hex(entry).split_off(head)).collect();
     // Each ends in another state: with letters that are scheduled or routed, with locks, with a decision.
-    let beginnings = (1..=recorded.len()).map(|length| of_parts(&recorded[..length]));
+    let beginnings = LEVEL_9.into_iter().flat_map(|log| {
+        let entries = log.lines().filter_map(|line| line.rsplit(' ').next());
+        let recorded: Vec<Vec<u8>> = entries.map(|entry| from_hex(entry).split_off(head)).collect();
+        (1..=recorded.len()).map(move |length| of_parts(&recorded[..length]))
+    });
     [of_parts(&written), of_parts(&written[..5])].into_iter().chain(beginnings).collect()
 }
 
@@ -265,11 +270,14 @@ mod tests {
 
     #[test]
     fn the_seeds_lead_to_routed_letters_and_to_prepared_transactions() {
-        let (mut machine, mut flows, mut prepared) = (ShardMachine::default(), 0, 0);
-        for (at, commands) in (0..).zip(parts(&logs().pop().unwrap())) {
-            apply(&mut machine, at, request(1, at + 1, Bytes::copy_from_slice(commands)));
-            flows += machine.flows().count();
-            prepared += machine.prepared().count();
+        let (mut flows, mut prepared) = (0, 0);
+        for log in logs() {
+            let mut machine = ShardMachine::default();
+            for (at, commands) in (0..).zip(parts(&log)) {
+                apply(&mut machine, at, request(1, at + 1, Bytes::copy_from_slice(commands)));
+                flows += machine.flows().count();
+                prepared += machine.prepared().count();
+            }
         }
         assert!(flows > 0 && prepared > 0, "{flows} flows, {prepared} prepared");
     }
