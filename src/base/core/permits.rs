@@ -244,7 +244,10 @@ pub struct ConnectionPermit {
 
 impl fmt::Debug for ConnectionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Place").field("address", &self.address).field("number", &self.number).finish_non_exhaustive()
+        f.debug_struct("ConnectionPermit")
+            .field("address", &self.address)
+            .field("number", &self.number)
+            .finish_non_exhaustive()
     }
 }
 
