@@ -291,11 +291,28 @@ impl Backups {
         let mut cuts = Vec::new();
         for wave in [shards, catalogue] {
             let cut = |cut: ShardCut| self.back_up_shard(cut.group, backup, BackupStep::Cut, Some(cut), got_on);
-            cuts.extend(try_join_all(wave.into_iter().map(cut)).await?);
+            cuts.extend(try_join_all(wave.into_iter().map(cut)).await?.into_iter().map(|(cut, _)| cut));
         }
+        // A message that was forwarded by the first ends stems from a transaction that is whole by the second ones.
+        if self.catalogue.has_queue_rules() {
+            cuts = self.take_ends(cuts, &format!("{backup} forwarded"), got_on).await?;
+            for cut in &mut cuts {
+                cut.forwarded_upto = Some(cut.last());
+            }
+        }
+        self.take_ends(cuts, backup, got_on).await
+    }
+
+    /// Extends each cut to the current end of its shard's log.
+    async fn take_ends(
+        &self,
+        cuts: Vec<ShardCut>,
+        backup: &str,
+        got_on: &Mutex<Instant>,
+    ) -> Result<Vec<ShardCut>, NotMade> {
         // The catalogue is asked only so that its cut gets archived. A backup includes no catalogue entries after the
         // cut.
-        let end = |(cut, _): (ShardCut, u64)| {
+        let end = |cut: ShardCut| {
             let step = BackupStep::End { base: cut.base.clone() };
             self.back_up_shard(cut.group, backup, step, Some(cut), got_on)
         };
@@ -527,8 +544,14 @@ mod tests {
         let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
-        let shards =
-            vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new(), published_upto: None }];
+        let shards = vec![ShardCut {
+            group: 7,
+            base: Base::id(5, 1),
+            upto: 5,
+            digest: String::new(),
+            published_upto: None,
+            forwarded_upto: None,
+        }];
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
         let in_the_way = directory.path().join("orders");
         std::fs::write(&in_the_way, "").unwrap();
@@ -546,8 +569,14 @@ mod tests {
         let place = ArchiveLocation::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
-        let shards =
-            vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new(), published_upto: None }];
+        let shards = vec![ShardCut {
+            group: 7,
+            base: Base::id(5, 1),
+            upto: 5,
+            digest: String::new(),
+            published_upto: None,
+            forwarded_upto: None,
+        }];
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
         archive.note_going(7, &Base::id(5, 1)).await.unwrap();
         assert!(!all_stay(&archive, &backup).await.unwrap());

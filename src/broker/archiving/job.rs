@@ -59,11 +59,11 @@ impl ShardBackup {
     pub(crate) fn cut(&self, group: u32, before: Option<&ShardCut>) -> Option<(ShardCut, u64)> {
         match self.clone() {
             Self::Done { base, upto, digest, bytes } => {
-                Some((ShardCut { group, base, upto, digest, published_upto: None }, bytes))
+                Some((ShardCut { group, base, upto, digest, published_upto: None, forwarded_upto: None }, bytes))
             }
             Self::Cut { upto, digest } => Some((ShardCut { upto, digest, ..before?.clone() }, 0)),
             Self::Ended { last } => {
-                let before = before.filter(|before| before.upto <= last)?;
+                let before = before.filter(|before| before.last() <= last)?;
                 let published_upto = (last > before.upto && group != CATALOGUE_GROUP).then_some(last);
                 Some((ShardCut { published_upto, ..before.clone() }, 0))
             }

@@ -21,7 +21,7 @@ use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use self::progress::Progress;
-use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::ends_of_backup};
+use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::extents_of_backup};
 use crate::{gateway::queue_config, shard::Replica, timeouts::PATIENCE};
 
 pub(crate) use self::overdue::is_only_overdue;
@@ -273,7 +273,7 @@ impl Backups {
         Ok(left_out)
     }
 
-    /// Loads the publishes after a backup's cut, except for transactions that extend beyond the end of any shard.
+    /// Loads the publishes after a backup's cut: see [`only_published`].
     async fn restore_tail(
         &self,
         archive: &Archive,
@@ -282,17 +282,13 @@ impl Backups {
         progress: &mut Progress,
     ) -> Result<(), RestoreError> {
         let what = self.catalogue.read(|catalogue| catalogue.restoration.as_ref().map(|it| it.what.clone()));
-        let ends = match ends_of_backup(archive, &what.ok().flatten().ok_or(RestoreError::NoSource)?).await {
+        let extents = match extents_of_backup(archive, &what.ok().flatten().ok_or(RestoreError::NoSource)?).await {
             // A cluster without transactions does not need the record any more.
             Err(error) if error.is_lost() && !self.catalogue.has_queue_rules() => BTreeMap::new(),
-            ends => ends?,
+            extents => extents?,
         };
         let kept = |entry| {
-            only_published(
-                entry,
-                |shard, index| ends.get(&shard).is_none_or(|end| index <= *end),
-                |queue| self.restored_attributes(queue),
-            )
+            only_published(entry, |shard| extents.get(&shard).copied(), |queue| self.restored_attributes(queue))
         };
         self.restore_log(replica, &Replay::open(archive, source).await?, kept, progress).await
     }

@@ -83,6 +83,8 @@ impl Purge {
 pub(crate) struct ShardState {
     shard: u32,
     machine: ShardMachine,
+    /// The last command's entry. It is behind after a snapshot was loaded, until the next command.
+    pub(super) applied: u64,
     lead: Option<LeaderState>,
     logs: Logs,
     act: Box<Act>,
@@ -94,6 +96,7 @@ impl ShardState {
         Self {
             shard,
             machine: ShardMachine::new(pages),
+            applied: 0,
             lead: None,
             logs: Logs::default(),
             time: Arc::new(|| None),
@@ -455,6 +458,7 @@ impl ShardState {
 
 impl Machine for ShardState {
     fn apply(&mut self, at: Applied, command: Bytes, freed: &mut Vec<u64>) -> Bytes {
+        self.applied = at.index;
         let mut effects = Effects::default();
         let reply = self.machine.apply(
             EntryMetadata { entry: at.index, term: at.term, time: at.time },

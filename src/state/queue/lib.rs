@@ -94,7 +94,7 @@ pub use runs::{Location, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;
-pub use tail::{end_of_restore, only_published};
+pub use tail::{BackupExtent, end_of_restore, only_published};
 pub use transactions::{
     Decision, Obstacle, Part, Prepared, Settle, ShardAddress, Step, TransactionId, TransactionState,
 };

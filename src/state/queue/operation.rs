@@ -107,6 +107,11 @@ pub(crate) enum Operation {
     Restored,
     /// The source retries these sequences of the request's next `Forward` if they are refused. They ascend.
     Retries(Vec<u64>),
+    /// The messages of the request's next `Forward` were still pending in this shard after this entry. Only a restore reads it.
+    PendingAt {
+        shard: u32,
+        entry: u64,
+    },
 }
 
 /// All of these need level 9.
@@ -164,6 +169,11 @@ impl CommandWriter {
             self.operation(&Operation::Retries(retries.clone()), &[]);
         }
         self.operation(&Operation::Forward { flow: *flow, sequences: sequences.clone() }, publishes);
+    }
+
+    /// Precedes [`Self::forward`]. `entry` is the last one that the source `shard` had applied when it listed the messages.
+    pub fn pending_at(&mut self, shard: u32, entry: u64) {
+        self.operation(&Operation::PendingAt { shard, entry }, &[]);
     }
 
     /// At the source: releases the messages that the target has answered for, or schedules their next attempt.

@@ -46,23 +46,34 @@ fn may_exceed(machine: &ShardMachine, queue: QueueId, attributes: &QueueAttribut
     most.is_some_and(|most| machine.remaining_in(queue) > most)
 }
 
+/// How much of a shard's log a backup has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BackupExtent {
+    /// What the shard forwarded after this entry is left out at its targets. It was the last committed one after all cuts, and
+    /// before any end.
+    pub forwarded: u64,
+    /// The last entry whose publishes are restored.
+    pub end: u64,
+}
+
 /// Returns an entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests
 /// keep their numbers, so the same ones take effect. No queue refuses its messages, as the settlements that made room are missing.
 ///
-/// `is_restored` says whether the restore takes the log of a shard up to an entry, and true of a shard that it does not know. A
-/// transaction with a step beyond that is aborted, in all of its shards alike.
+/// `extent_of` returns none for a shard that the backup does not know, which then counts as complete. A transaction with a step
+/// beyond the end of a shard is aborted, in all of its shards alike. Messages that were forwarded while the ends were taken are left
+/// out: their source forwards them again, unless they belong to such a transaction.
 ///
 /// `attributes_of` returns the attributes of a queue in the restored catalogue, and none where that lacks the queue.
 #[must_use]
 pub fn only_published(
     entry: Bytes,
-    is_restored: impl Fn(u32, u64) -> bool,
+    extent_of: impl Fn(u32) -> Option<BackupExtent>,
     attributes_of: impl Fn(QueueId) -> Option<QueueAttributes>,
 ) -> Bytes {
     let mut out = BytesMut::with_capacity(entry.len());
     let mut from = Reader::new(entry.clone());
     while let Ok(request) = decode_request(&mut from) {
-        let (mut kept, mut is_marked) = (CommandWriter::default(), false);
+        let (mut kept, mut is_marked, mut is_late) = (CommandWriter::default(), false, false);
         for command in Commands(Reader::new(request.commands.clone())) {
             // The marker itself needs level 9, so only requests of that level get it.
             if matches!(command, Command::Put(_) | Command::Operation { .. }) && !mem::replace(&mut is_marked, true) {
@@ -71,11 +82,17 @@ pub fn only_published(
             match command {
                 Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
                 Command::Put(publish) => encode_put(&publish, &mut kept.out),
-                Command::Operation { operation, publishes } => {
-                    if let Some(operation) = kept_of(*operation, &is_restored, &attributes_of) {
-                        kept.operation(&operation, &publishes);
+                Command::Operation { operation, publishes } => match *operation {
+                    Operation::PendingAt { shard, entry } => {
+                        is_late = extent_of(shard).is_some_and(|extent| entry > extent.forwarded);
                     }
-                }
+                    Operation::Forward { .. } if is_late => is_late = false,
+                    operation => {
+                        if let Some(operation) = kept_of(operation, &extent_of, &attributes_of) {
+                            kept.operation(&operation, &publishes);
+                        }
+                    }
+                },
                 Command::Create { queue } => kept.create(queue),
                 Command::Skip { queue, upto } => kept.skip(queue, upto),
                 // Otherwise an auto-delete queue would be deleted with the messages that arrived for its new consumer.
@@ -99,10 +116,10 @@ pub fn only_published(
 
 fn kept_of(
     operation: Operation,
-    is_restored: &impl Fn(u32, u64) -> bool,
+    extent_of: &impl Fn(u32) -> Option<BackupExtent>,
     attributes_of: &impl Fn(QueueId) -> Option<QueueAttributes>,
 ) -> Option<Operation> {
-    let has = |step: &Step| is_restored(step.address.shard, step.entry);
+    let has = |step: &Step| extent_of(step.address.shard).is_none_or(|extent| step.entry <= extent.end);
     match operation {
         Operation::Commit { id, .. } => Some(Operation::Commit { id, settlements: Vec::new() }),
         Operation::Prepare { id, home, .. } => Some(Operation::Prepare { id, home, settlements: Vec::new() }),
@@ -130,6 +147,7 @@ fn kept_of(
         | Operation::Forget(_)
         | Operation::Replayed
         | Operation::Retries(_)
+        | Operation::PendingAt { .. }
         | Operation::Restored => None,
     }
 }
@@ -158,6 +176,6 @@ mod tests {
             }
             out.freeze()
         };
-        assert_eq!(only_published(entry(true), |_, _| true, |_| Some(QueueAttributes::default())), entry(false));
+        assert_eq!(only_published(entry(true), |_| None, |_| Some(QueueAttributes::default())), entry(false));
     }
 }

@@ -52,6 +52,10 @@ pub struct ShardCut {
     /// there are no such entries, and in backups of earlier versions, which ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub published_upto: Option<u64>,
+    /// The backup leaves out the copies of dead letters and delayed messages that this shard sent after this entry. `None`
+    /// below level 9: nothing is left out then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forwarded_upto: Option<u64>,
 }
 
 impl ShardCut {

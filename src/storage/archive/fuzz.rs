@@ -67,7 +67,14 @@ pub fn contents() -> Vec<Bytes> {
         state_parts: 1,
         bytes: 300,
     };
-    let cut = ShardCut { group: 3, base: id, upto: 11, digest: "2:9f86d0".to_owned(), published_upto: None };
+    let cut = ShardCut {
+        group: 3,
+        base: id,
+        upto: 11,
+        digest: "2:9f86d0".to_owned(),
+        published_upto: None,
+        forwarded_upto: None,
+    };
     let backup = Backup {
         name: "nightly".to_owned(),
         made_for: None,

@@ -148,7 +148,14 @@ mod tests {
     /// A backup that ended at 30, and has what was published in a shard up to this entry.
     async fn put_backup(archive: &Archive, name: &str, group: u32, last: u64) {
         let [name, cluster_id, version] = [name, "c", "test"].map(str::to_owned);
-        let cut = ShardCut { group, base: Base::id(0, 1), upto: 0, digest: String::new(), published_upto: Some(last) };
+        let cut = ShardCut {
+            group,
+            base: Base::id(0, 1),
+            upto: 0,
+            digest: String::new(),
+            published_upto: Some(last),
+            forwarded_upto: None,
+        };
         let shards = vec![cut];
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 25, ended_at: 30, shards, bytes: 0 };
         archive.put_backup(&backup).await.unwrap();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ferrymq_archive::{Archive, ArchiveError, ShardCut};
 use ferrymq_catalogue::{ShardSource, Upto};
+use ferrymq_queue::BackupExtent;
 
 use super::BACKUP;
 use crate::archiving::read_to_restore;
@@ -17,10 +18,14 @@ pub(super) fn source_of_cut(cut: ShardCut) -> ShardSource {
     ShardSource { group: cut.group, base: Some(cut.base), upto: Upto::Index(last), digest: Some(digest) }
 }
 
-/// Returns the last entry of each shard in the backup that `what` of a restoration names. The catalogue forgets those of the
+/// Returns the extent of each shard in the backup that `what` of a restoration names. The catalogue forgets those of the
 /// shards that are restored.
-pub(crate) async fn ends_of_backup(archive: &Archive, what: &str) -> Result<BTreeMap<u32, u64>, ArchiveError> {
+pub(crate) async fn extents_of_backup(
+    archive: &Archive,
+    what: &str,
+) -> Result<BTreeMap<u32, BackupExtent>, ArchiveError> {
     let Some(name) = what.strip_prefix(BACKUP) else { return Ok(BTreeMap::new()) };
     let backup = read_to_restore(|| archive.backup(name)).await?;
-    Ok(backup.shards.iter().map(|cut| (cut.group, cut.last())).collect())
+    let extent = |cut: &ShardCut| BackupExtent { forwarded: cut.forwarded_upto.unwrap_or(u64::MAX), end: cut.last() };
+    Ok(backup.shards.iter().map(|cut| (cut.group, extent(cut))).collect())
 }

@@ -152,7 +152,14 @@ mod tests {
         let archive = with_later(&directory, &Command::ShardBegun { shard: 1 }).await;
         for (began_at, group) in [(40, 1), (70, 13)] {
             let [name, cluster_id, version] = [format!("at-{began_at}"), "c".to_owned(), "test".to_owned()];
-            let cut = ShardCut { group, base: Base::id(0, 1), upto: 0, digest: String::new(), published_upto: None };
+            let cut = ShardCut {
+                group,
+                base: Base::id(0, 1),
+                upto: 0,
+                digest: String::new(),
+                published_upto: None,
+                forwarded_upto: None,
+            };
             let (shards, ended_at) = (vec![cut], began_at + 5);
             let backup = Backup { name, made_for: None, cluster_id, version, began_at, ended_at, shards, bytes: 0 };
             archive.put_backup(&backup).await.unwrap();

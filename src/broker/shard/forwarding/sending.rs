@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
 use crate::{metadata::QueueLocation, shard::replica::latest_stamp};
 
-/// While a disk is short of space, a batch is limited to the journal's segment size divided by this.
+/// A batch is limited to the journal's segment size divided by this, as an entry with several batches must fit into a segment.
 const PARTS_OF_A_SEGMENT: u64 = 32;
 
 impl Forwarder {
@@ -46,7 +46,7 @@ impl Forwarder {
         let mut has_progressed = false;
         for &flow in flows {
             if self.shard_of(flow.queue()).is_none()
-                && let Some(receipt) = self.pending(flow).map(Batch::gone)
+                && let Some(receipt) = self.pending(flow).map(|(batch, _)| batch.gone())
             {
                 has_progressed |= self.complete(vec![receipt]).await;
             }
@@ -80,12 +80,11 @@ impl Forwarder {
         // batch.
         node.shards.outbox(target).until_room().await;
         let _permit = node.forwarding.batches.acquire().await.ok()?;
-        let mut batch = self.pending(flow)?;
-        if spares_disks {
-            batch.truncate(node.local.settings.journal.segment_bytes / PARTS_OF_A_SEGMENT);
-        } else if node.shards.spares_disks() {
+        if !spares_disks && node.shards.spares_disks() {
             return None;
         }
+        let (mut batch, applied) = self.pending(flow)?;
+        batch.truncate(node.local.settings.journal.segment_bytes / PARTS_OF_A_SEGMENT);
         self.read(&mut batch).await?;
         let is_log = node.catalogue.read(|it| it.log(flow.queue()).is_some()).ok()?;
         let Some(shipment) = batch.ship(is_log) else {
@@ -95,14 +94,21 @@ impl Forwarder {
         // A restore to a time that had the copies without their routes would forward them again.
         node.peers.observe_stamp(latest_stamp(&self.replica.group));
         node.shards.configure_first(flow.queue(), target);
-        Some(node.shards.put_for_results(target, |commands| commands.forward(&shipment)))
+        Some(node.shards.put_for_results(target, |commands| {
+            commands.pending_at(self.shard, applied);
+            commands.forward(&shipment);
+        }))
     }
 
-    fn pending(&self, flow: Flow) -> Option<Batch<Flow>> {
+    /// Returns the front of a flow, and the last entry that was applied when it was listed.
+    fn pending(&self, flow: Flow) -> Option<(Batch<Flow>, u64)> {
         if !self.may_forward() {
             return None;
         }
-        self.replica.group.machine().machine().pending(flow)
+        // The group's index lags behind the state, but it covers a snapshot.
+        let reported = self.replica.group.applied();
+        let state = self.replica.group.machine();
+        Some((state.machine().pending(flow)?, state.applied.max(reported)))
     }
 
     /// Records receipts, and returns whether there were any and they have taken effect.

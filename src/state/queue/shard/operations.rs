@@ -101,6 +101,7 @@ impl ShardMachine {
             Operation::SkipSequences => self.outbound.skip_sequences(applying.at.time),
             Operation::Route(routes) => self.route(routes, applying.effects),
             Operation::Retries(sequences) => applying.retries = sequences,
+            Operation::PendingAt { .. } => {}
             Operation::Forward { flow, sequences } => {
                 return Some(CommandResult::Forwarded(self.forward(flow, &sequences, publishes, applying)));
             }

@@ -147,11 +147,11 @@ fn story() -> Vec<Entry> {
     });
     story.write(&|commands| (6..11).for_each(|number| commands.put(&[work.into()], &message("work", number))));
     let tail = story.log.entries.last_mut().unwrap();
-    tail.bytes = only_published(tail.bytes.clone(), |_, _| true, |_| Some(QueueAttributes::default()));
+    tail.bytes = only_published(tail.bytes.clone(), |_| None, |_| Some(QueueAttributes::default()));
     story.log.entries
 }
 
-/// Covers the operations `SkipSequences`, `Retries` and `Restored`, and snapshots with epochs and an allowance.
+/// Covers the operations `SkipSequences`, `PendingAt`, `Retries` and `Restored`, and snapshots with epochs and an allowance.
 fn story_of_extensions() -> Vec<Entry> {
     let [work, dead] = [1, 2].map(|number| QueueId::new(number).unwrap());
     let (mut story, cluster) = (Story::default(), ClusterTag::of("cluster"));
@@ -190,7 +190,10 @@ fn story_of_extensions() -> Vec<Entry> {
     // The target refuses the second one, and does not dead-letter it, as the source retries it.
     let flow = story.machine.flows().next().unwrap();
     let shipment = story.read(story.machine.pending(flow).unwrap()).ship(false).unwrap();
-    let Some(CommandResult::Forwarded(receipt)) = story.write(&|commands| commands.forward(&shipment)) else {
+    let Some(CommandResult::Forwarded(receipt)) = story.write(&|commands| {
+        commands.pending_at(1, 7);
+        commands.forward(&shipment);
+    }) else {
         panic!("no receipt")
     };
     story.write(&|commands| commands.complete(receipt.clone()));

@@ -95,20 +95,27 @@ impl Shard {
     }
 
     /// Returns the shard as it is restored: so many entries as a whole, and then what was published up to its end.
-    fn restored(&self, cut: usize, shard: usize, ends: &[usize]) -> Self {
-        self.restored_with(cut, shard, ends, Some(&QueueAttributes::default()))
+    fn restored(&self, cuts: &[usize], shard: usize, ends: &[usize]) -> Self {
+        self.restored_with(cuts, shard, ends, Some(&QueueAttributes::default()))
     }
 
     /// The same, where the restored catalogue has these attributes for every queue, or has no queue.
-    fn restored_with(&self, cut: usize, shard: usize, ends: &[usize], attributes: Option<&QueueAttributes>) -> Self {
+    fn restored_with(
+        &self,
+        cuts: &[usize],
+        shard: usize,
+        ends: &[usize],
+        attributes: Option<&QueueAttributes>,
+    ) -> Self {
         let mut restored = Self { sequence: ends[shard] as u64, ..Self::new() };
-        let is_restored = |shard: u32, entry: u64| entry < ends[shard as usize] as u64;
+        let last = |lengths: &[usize], shard: u32| lengths[shard as usize].saturating_sub(1) as u64;
+        let extent_of = |shard| Some(BackupExtent { forwarded: last(cuts, shard), end: last(ends, shard) });
         for (position, (at, entry)) in self.log[..ends[shard]].iter().cloned().enumerate() {
             (restored.term, restored.time) = (at.term, at.time);
-            restored.apply(if position < cut {
+            restored.apply(if position < cuts[shard] {
                 entry
             } else {
-                only_published(entry, is_restored, |_| attributes.cloned())
+                only_published(entry, extent_of, |_| attributes.cloned())
             });
         }
         restored

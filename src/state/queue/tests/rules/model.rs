@@ -108,8 +108,11 @@ impl World {
             }
         }
         for flow in self.shards[at].machine.flows().collect::<Vec<_>>() {
-            let shipment = self.shards[at].shipment(flow);
-            self.send(((flow.queue().get() - 1) % 3) as usize, at, |commands| commands.forward(&shipment));
+            let (shipment, applied) = (self.shards[at].shipment(flow), self.shards[at].log.len() as u64 - 1);
+            self.send(((flow.queue().get() - 1) % 3) as usize, at, |commands| {
+                commands.pending_at(at as u32, applied);
+                commands.forward(&shipment);
+            });
         }
     }
 
@@ -211,7 +214,7 @@ fn no_token_is_lost_or_doubled_and_a_restore_loses_none_and_halves_no_transactio
         let (tokens, transactions) = world.rest();
         assert!(tokens.len() == TOKENS && tokens.is_sorted_by(|one, next| one < next), "seed {seed}: {tokens:?}");
         committed += transactions;
-        let shards = (0..3).map(|at| world.shards[at].restored(cuts[at], at, &ends)).collect();
+        let shards = (0..3).map(|at| world.shards[at].restored(&cuts, at, &ends)).collect();
         let (mut restored, _) = World { shards, incarnation: 3, seed, ..World::default() }.rest();
         restored.dedup();
         assert_eq!(restored, tokens, "seed {seed}");

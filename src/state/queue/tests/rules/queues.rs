@@ -170,7 +170,7 @@ fn delay_and_time_to_live_go_by_the_right_time_after_a_rewind() {
     assert_eq!(shard.machine.now(0), 3_600_000, "that is of another term");
     shard.write(|commands| commands.rewind(1, 1500));
     assert_eq!(shard.machine.now(0), 2000, "the entry's stamp is later");
-    assert_eq!(shard.restored(0, 0, &[shard.log.len()]).machine.now(0), 2000);
+    assert_eq!(shard.restored(&[0], 0, &[shard.log.len()]).machine.now(0), 2000);
     shard.put(A, &[message("new")]);
     shard.time = 2049;
     assert!(shard.get(1).is_empty());
@@ -200,7 +200,7 @@ fn a_refused_publish_stays_refused_and_what_is_held_takes_no_room() {
     assert_eq!(shard.put(A, &["c", "d"].map(message)), full);
     assert_eq!(shard.bodies(A), ["a", "c"]);
     shard.write(|commands| commands.accept(A, &[1, 2]));
-    assert_eq!(shard.restored(1, 0, &[5]).bodies(A).len(), 4, "the tail of a backup refuses nothing");
+    assert_eq!(shard.restored(&[1], 0, &[5]).bodies(A).len(), 4, "the tail of a backup refuses nothing");
     assert_eq!(shard.apply(shard.log[1].1.clone()), full);
     assert_eq!(shard.put(A, &["e", "f"].map(message)), full);
 }
@@ -232,7 +232,7 @@ fn a_restored_queue_keeps_its_surplus_until_it_drains() {
         shard.write(|commands| commands.accept(A, &[2]));
         shard.put(A, &[message("c")]);
 
-        let mut shard = shard.restored(2, 0, &[5]);
+        let mut shard = shard.restored(&[2], 0, &[5]);
         shard.end_restore();
         shard.put(A, &[message("d")]);
         assert!(shard.enforce().is_empty());
@@ -253,7 +253,7 @@ fn what_was_held_leaves_room_in_a_restored_queue_that_refuses_publishes() {
     assert!(!shard.enforce().is_empty());
     shard.put(A, &[message("b")]);
 
-    let mut shard = shard.restored(4, 0, &[4]);
+    let mut shard = shard.restored(&[4], 0, &[4]);
     shard.end_restore();
     assert!(!shard.enforce().is_empty(), "nothing is held any more");
     shard.put(A, &["c", "d"].map(message));
@@ -321,7 +321,7 @@ fn the_tail_of_a_backup_configures_a_queue_only_as_the_restored_catalogue_has_it
     shard.configure(A, |it| it.message_ttl = Some(1));
     shard.put(A, &[with_priority(Some(5))]);
     let attributes = QueueAttributes { max_priority: Some(5), ..QueueAttributes::default() };
-    let mut restored = shard.restored_with(1, 0, &[shard.log.len()], Some(&attributes));
+    let mut restored = shard.restored_with(&[1], 0, &[shard.log.len()], Some(&attributes));
     restored.time += 100;
     assert!(restored.enforce().expired.is_empty());
     assert_eq!(restored.get(2), [2, 1]);

@@ -91,12 +91,35 @@ fn a_transaction_that_is_finished_after_a_restore_drops_nothing_that_was_held() 
         let (id, part) = (transaction(1), Part { settlements: Vec::new(), ..part(1, A, &["b"]) });
         shard.write(|commands| commands.prepare(id, HOME, &part));
 
-        let mut shard = shard.restored(2, 0, &[3]);
+        let mut shard = shard.restored(&[2], 0, &[3]);
         shard.end_restore();
         shard.write(|commands| commands.decide(id, &[], &part.publishes));
         assert!(shard.enforce().is_empty());
         assert_eq!(shard.bodies(A), ["a", "b"]);
     }
+}
+
+#[test]
+fn a_restore_has_no_dead_letter_of_a_transaction_that_it_aborts() {
+    let (mut home, mut target) = (Shard::with(A, at_least_once), Shard::with(B, |_| {}));
+    let (id, part) = (transaction(1), Part { settlements: Vec::new(), ..part(1, A, &["a"]) });
+    let vote = Step { address: ShardAddress { shard: 2, queue: C }, entry: 1 };
+    home.write(|commands| commands.prepare(id, HOME, &part));
+    home.write(|commands| commands.decide(id, &[vote], &part.publishes));
+    home.write(|commands| commands.discard(A, &[1]));
+    let routes = home.routes(A, 0, &[B.into()]).unwrap();
+    home.write(|commands| commands.route(routes));
+    let shipment = home.shipment(home.machine.flows().next().unwrap());
+    target.write(|commands| {
+        commands.pending_at(0, 4);
+        commands.forward(&shipment);
+    });
+
+    // The third shard ends before its vote.
+    let (cuts, ends) = ([1, 1, 1], [5, 2, 1]);
+    assert!(home.restored(&cuts, 0, &ends).bodies(A).is_empty());
+    assert!(target.restored(&cuts, 1, &ends).bodies(B).is_empty());
+    assert_eq!(target.restored(&[5, 1, 1], 1, &[5, 2, 2]).bodies(B), ["a"], "an earlier dead letter is kept");
 }
 
 #[test]
