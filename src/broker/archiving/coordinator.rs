@@ -71,8 +71,10 @@ impl Backups {
             return Some(ShardBackup::Failed { reason });
         }
         Some(match held {
-            Held::Catalogue(group) => self.jobs.ask(backup, step, &group, archiver),
-            Held::Shard(group) => self.jobs.ask(backup, step, &group, archiver),
+            Held::Catalogue(group) => self.jobs.ask(backup, step, &group, archiver, async {}),
+            Held::Shard(group) => {
+                self.jobs.ask(backup, step, &group, archiver, self.replicas.clone().await_routed(shard))
+            }
         })
     }
 

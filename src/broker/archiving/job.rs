@@ -109,13 +109,15 @@ impl Jobs {
         format!("{began_at:020} {backup}")
     }
 
-    /// Returns a shard's progress in a backup step. Starts the step if it is new, or has failed earlier.
+    /// Returns a shard's progress in a backup step. Starts the step if it is new, or has failed earlier. An end is taken only
+    /// after `before_end`.
     pub(crate) fn ask<M: Machine>(
         &self,
         backup: &str,
         step: BackupStep,
         group: &Arc<Group<M>>,
         archiver: &Arc<Archiver>,
+        before_end: impl Future<Output = ()> + Send + 'static,
     ) -> ShardBackup {
         let key = (backup.to_owned(), group.id(), step.clone());
         let mut known = lock(&self.known);
@@ -156,10 +158,13 @@ impl Jobs {
                     let Some(_turn) = turn_of(&job, &cuts).await else { return };
                     archiver.cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
                 }
-                BackupStep::End { base } => match archiver.end_for_backup(&group, &base).await {
-                    Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),
-                    ended => ended.map(|last| ShardBackup::Ended { last }),
-                },
+                BackupStep::End { base } => {
+                    before_end.await;
+                    match archiver.end_for_backup(&group, &base).await {
+                        Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),
+                        ended => ended.map(|last| ShardBackup::Ended { last }),
+                    }
+                }
             };
             lock(&job).state = made.unwrap_or_else(|error| ShardBackup::Failed { reason: error.to_string() });
         });

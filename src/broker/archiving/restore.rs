@@ -21,7 +21,7 @@ use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use self::progress::Progress;
-use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::extents_of_backup};
+use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::BackupTail};
 use crate::{gateway::queue_config, shard::Replica, timeouts::PATIENCE};
 
 pub(crate) use self::overdue::is_only_overdue;
@@ -282,13 +282,19 @@ impl Backups {
         progress: &mut Progress,
     ) -> Result<(), RestoreError> {
         let what = self.catalogue.read(|catalogue| catalogue.restoration.as_ref().map(|it| it.what.clone()));
-        let extents = match extents_of_backup(archive, &what.ok().flatten().ok_or(RestoreError::NoSource)?).await {
+        let tail = match BackupTail::read(archive, &what.ok().flatten().ok_or(RestoreError::NoSource)?).await {
             // A cluster without transactions does not need the record any more.
-            Err(error) if error.is_lost() && !self.catalogue.has_queue_rules() => BTreeMap::new(),
-            extents => extents?,
+            Err(error) if error.is_lost() && !self.catalogue.has_queue_rules() => BackupTail::default(),
+            tail => tail?,
         };
+        let skip_of = |queue| self.catalogue.read(|it| it.log(queue).map(|_| tail.unused_offset)).ok().flatten();
         let kept = |entry| {
-            only_published(entry, |shard| extents.get(&shard).copied(), |queue| self.restored_attributes(queue))
+            only_published(
+                entry,
+                |shard| tail.extents.get(&shard).copied(),
+                |queue| self.restored_attributes(queue),
+                skip_of,
+            )
         };
         self.restore_log(replica, &Replay::open(archive, source).await?, kept, progress).await
     }

@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_queue::{Flow, QueueId};
+use ferrymq_queue::{Flow, QueueId, ShardMachine};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     sync::Notify,
@@ -37,6 +37,8 @@ use crate::timeouts::FOR_DEAD_LETTERS;
 const RETRY: Duration = Duration::from_millis(250);
 /// The longest sleep while messages are scheduled, as the time of day may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+/// How long a backup waits for routed messages. A target may stay away, or its disk full, and a backup is still wanted then.
+const FOR_BACKUP: Duration = Duration::from_secs(10);
 /// Queues that a job serves before it waits for the results.
 const QUEUES_AT_ONCE: usize = 128;
 
@@ -78,17 +80,36 @@ impl Replicas {
         // These calls must not take all requests of a link while a target is away.
         let permit = self.forwarding.waiting_calls.try_acquire();
         let died_by = replica.group.machine().machine().now(0);
-        let until = Instant::now() + FOR_DEAD_LETTERS;
-        loop {
-            let changed = replica.forwarded.notified();
-            let is_waiting = replica.group.machine().machine().has_dead_letters_in_flight(queue, died_by);
-            if !is_waiting {
-                return Some(());
-            }
-            if permit.is_err() || timeout_at(until, changed).await.is_err() {
-                return None;
-            }
+        let until = permit.is_ok().then(|| Instant::now() + FOR_DEAD_LETTERS);
+        wait_while(&replica, until, |machine| machine.has_dead_letters_in_flight(queue, died_by)).await
+    }
+
+    /// Waits until the messages have arrived that a restore could not route again, as their queue or their binding may be gone.
+    pub(crate) async fn await_routed(self: Arc<Self>, shard: u32) {
+        let Some(replica) = self.get(shard) else { return };
+        let until = Some(Instant::now() + FOR_BACKUP);
+        let routed = wait_while(&replica, until, ShardMachine::has_unrouted_of_deleted).await;
+        let last = replica.group.machine().machine().last_sequence();
+        let arrived = wait_while(&replica, until, |machine| machine.has_pending_upto(last)).await;
+        if routed.and(arrived).is_none() {
+            tracing::warn!(
+                shard,
+                "a backup goes on though dead letters or delayed messages have not reached their targets; if their queue or \
+                 binding was deleted in the last seconds, it can lack them: make another backup"
+            );
         }
+    }
+}
+
+/// Waits while a condition on outbound messages holds. Returns none if it still holds at `until`, or at once without that.
+async fn wait_while(replica: &Replica, until: Option<Instant>, holds: impl Fn(&ShardMachine) -> bool) -> Option<()> {
+    loop {
+        let changed = replica.forwarded.notified();
+        let is_waiting = holds(replica.group.machine().machine());
+        if !is_waiting {
+            return Some(());
+        }
+        timeout_at(until?, changed).await.ok()?;
     }
 }
 

@@ -108,7 +108,7 @@ pub use limits::{TopicPermission, UserLimits};
 pub use logs::{LogRecords, MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub use machine::StateMachine;
 pub use managed::Managed;
-pub use offsets::{LEVEL_OF_SKIPPING, time_of_skipped};
+pub use offsets::{LEVEL_OF_SKIPPING, skipped_at, time_of_skipped};
 pub use placement::LEVEL_OF_SPREADING;
 pub use policies::PolicyRecord;
 pub use policy::{ApplyTo, Policy, PolicyKind};

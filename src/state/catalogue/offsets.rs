@@ -13,6 +13,12 @@ const NUMBERS_A_MILLISECOND: u64 = 1000;
 /// How far to skip beyond the previous skip, if the clock has not passed it.
 const WITHOUT_CLOCK: u64 = 1 << 32;
 
+/// Returns the offset that a log skips to at `time`, in milliseconds since 1970.
+#[must_use]
+pub fn skipped_at(time: u64) -> u64 {
+    time.saturating_mul(NUMBERS_A_MILLISECOND).clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end())
+}
+
 /// Returns the time of the skip that led to `offset`, in milliseconds since 1970, plus a microsecond for each message
 /// since. Returns `None` for an offset that no skip leads to.
 pub fn time_of_skipped(offset: u64) -> Option<u64> {
@@ -42,7 +48,7 @@ impl Catalogue {
     pub fn beyond_all_offsets(&self, shard: u32, time: u64) -> Option<u64> {
         let logs = self.logs_of_shard(shard);
         let before = logs.iter().map(|log| self.skipped.get(&log.get()).copied().unwrap_or(0)).max()?;
-        let by_clock = time.saturating_mul(NUMBERS_A_MILLISECOND).clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end());
+        let by_clock = skipped_at(time);
         Some(if by_clock > before { by_clock } else { before.saturating_add(WITHOUT_CLOCK) })
     }
 

@@ -81,7 +81,7 @@ impl Origin {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Outbound {
     /// The last number that was used as a sequence or a version.
-    sequence: u64,
+    pub(crate) sequence: u64,
     pub(crate) origins: BTreeMap<QueueId, Origin>,
     /// Letters by sequence. No flow is empty.
     pub(crate) flows: BTreeMap<Flow, Table<Letter>>,

@@ -1,6 +1,6 @@
 //! What a restore takes of the log between a backup's cut and its end, and what it adds: docs/decisions/0055 and 0064.
 
-use std::mem;
+use std::{collections::BTreeSet, mem};
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::QueueAttributes;
@@ -64,13 +64,17 @@ pub struct BackupExtent {
 /// out: their source forwards them again, unless they belong to such a transaction.
 ///
 /// `attributes_of` returns the attributes of a queue in the restored catalogue, and none where that lacks the queue.
+///
+/// `skip_of` returns an offset that a log had not reached by the end of the backup, and none for other queues. A log skips to it
+/// if one of its messages is left out. Later ones would otherwise get lower offsets than they had, and a reader would miss them.
 #[must_use]
 pub fn only_published(
     entry: Bytes,
     extent_of: impl Fn(u32) -> Option<BackupExtent>,
     attributes_of: impl Fn(QueueId) -> Option<QueueAttributes>,
+    skip_of: impl Fn(QueueId) -> Option<u64>,
 ) -> Bytes {
-    let mut out = BytesMut::with_capacity(entry.len());
+    let (mut requests, mut incomplete) = (Vec::new(), BTreeSet::new());
     let mut from = Reader::new(entry.clone());
     while let Ok(request) = decode_request(&mut from) {
         let (mut kept, mut is_marked, mut is_late) = (CommandWriter::default(), false, false);
@@ -82,17 +86,22 @@ pub fn only_published(
             match command {
                 Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
                 Command::Put(publish) => encode_put(&publish, &mut kept.out),
-                Command::Operation { operation, publishes } => match *operation {
-                    Operation::PendingAt { shard, entry } => {
-                        is_late = extent_of(shard).is_some_and(|extent| entry > extent.forwarded);
-                    }
-                    Operation::Forward { .. } if is_late => is_late = false,
-                    operation => {
-                        if let Some(operation) = kept_of(operation, &extent_of, &attributes_of) {
-                            kept.operation(&operation, &publishes);
+                Command::Operation { operation, publishes } => {
+                    let operation = match *operation {
+                        Operation::PendingAt { shard, entry } => {
+                            is_late = extent_of(shard).is_some_and(|extent| entry > extent.forwarded);
+                            None
                         }
+                        Operation::Forward { .. } if mem::take(&mut is_late) => None,
+                        operation => kept_of(operation, &extent_of, &attributes_of),
+                    };
+                    if matches!(operation, None | Some(Operation::Abort(_))) {
+                        incomplete.extend(publishes.iter().flat_map(|it| &it.targets).map(|target| target.queue));
                     }
-                },
+                    if let Some(operation) = operation {
+                        kept.operation(&operation, &publishes);
+                    }
+                }
                 Command::Create { queue } => kept.create(queue),
                 Command::Skip { queue, upto } => kept.skip(queue, upto),
                 // Otherwise an auto-delete queue would be deleted with the messages that arrived for its new consumer.
@@ -109,7 +118,18 @@ pub fn only_published(
                 | Command::Trim { .. } => {}
             }
         }
-        encode_request(&Request { commands: kept.take(), ..request }, &mut out);
+        requests.push(Request { commands: kept.take(), ..request });
+    }
+    // The messages of one entry have consecutive offsets, so the skips precede them all. Any request may be a duplicate.
+    let skips: Vec<_> = incomplete.into_iter().filter_map(|queue| Some((queue, skip_of(queue)?))).collect();
+    let mut out = BytesMut::with_capacity(entry.len());
+    for request in requests {
+        let mut commands = CommandWriter::default();
+        for &(queue, upto) in &skips {
+            commands.skip(queue, upto);
+        }
+        commands.out.extend_from_slice(&request.commands);
+        encode_request(&Request { commands: commands.take(), ..request }, &mut out);
     }
     out.freeze()
 }
@@ -176,6 +196,6 @@ mod tests {
             }
             out.freeze()
         };
-        assert_eq!(only_published(entry(true), |_| None, |_| Some(QueueAttributes::default())), entry(false));
+        assert_eq!(only_published(entry(true), |_| None, |_| Some(QueueAttributes::default()), |_| None), entry(false));
     }
 }

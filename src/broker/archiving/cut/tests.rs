@@ -384,9 +384,9 @@ async fn a_backup_that_waits_for_another_one_gets_on_with_it() {
     let group = group_from_50(&directory).await;
     let (archiver, jobs) = (Arc::new(archive_in(&directory).1), Jobs::default());
     let _another = jobs.turn.acquire().await.unwrap();
-    let begun = jobs.ask("nightly", BackupStep::Base, &group, &archiver);
+    let begun = jobs.ask("nightly", BackupStep::Base, &group, &archiver, async {});
     archiver.gets_on();
-    assert_ne!(jobs.ask("nightly", BackupStep::Base, &group, &archiver), begun);
+    assert_ne!(jobs.ask("nightly", BackupStep::Base, &group, &archiver, async {}), begun);
     group.stop().await;
 }
 

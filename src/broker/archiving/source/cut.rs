@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ferrymq_archive::{Archive, ArchiveError, ShardCut};
-use ferrymq_catalogue::{ShardSource, Upto};
+use ferrymq_catalogue::{ShardSource, Upto, skipped_at};
 use ferrymq_queue::BackupExtent;
 
 use super::BACKUP;
@@ -18,14 +18,23 @@ pub(super) fn source_of_cut(cut: ShardCut) -> ShardSource {
     ShardSource { group: cut.group, base: Some(cut.base), upto: Upto::Index(last), digest: Some(digest) }
 }
 
-/// Returns the extent of each shard in the backup that `what` of a restoration names. The catalogue forgets those of the
-/// shards that are restored.
-pub(crate) async fn extents_of_backup(
-    archive: &Archive,
-    what: &str,
-) -> Result<BTreeMap<u32, BackupExtent>, ArchiveError> {
-    let Some(name) = what.strip_prefix(BACKUP) else { return Ok(BTreeMap::new()) };
-    let backup = read_to_restore(|| archive.backup(name)).await?;
-    let extent = |cut: &ShardCut| BackupExtent { forwarded: cut.forwarded_upto.unwrap_or(u64::MAX), end: cut.last() };
-    Ok(backup.shards.iter().map(|cut| (cut.group, extent(cut))).collect())
+/// What a restore must know of a backup to filter the entries after its cuts.
+#[derive(Default)]
+pub(crate) struct BackupTail {
+    /// By shard. The catalogue forgets the ends of the shards that are restored.
+    pub(crate) extents: BTreeMap<u32, BackupExtent>,
+    /// No log of the backup has reached this offset.
+    pub(crate) unused_offset: u64,
+}
+
+impl BackupTail {
+    /// Reads the record of the backup that `what` of a restoration names.
+    pub(crate) async fn read(archive: &Archive, what: &str) -> Result<Self, ArchiveError> {
+        let Some(name) = what.strip_prefix(BACKUP) else { return Ok(Self::default()) };
+        let backup = read_to_restore(|| archive.backup(name)).await?;
+        let extent =
+            |cut: &ShardCut| BackupExtent { forwarded: cut.forwarded_upto.unwrap_or(u64::MAX), end: cut.last() };
+        let extents = backup.shards.iter().map(|cut| (cut.group, extent(cut))).collect();
+        Ok(Self { extents, unused_offset: skipped_at(backup.ended_at) })
+    }
 }

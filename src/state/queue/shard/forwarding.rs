@@ -59,6 +59,24 @@ impl ShardMachine {
         origin.next_due().is_some_and(|(due, _)| due <= died_by) || fronts.any(|died| died <= died_by)
     }
 
+    /// Returns whether a deleted queue has dead letters that are due to be routed.
+    #[must_use]
+    pub fn has_unrouted_of_deleted(&self) -> bool {
+        self.scheduled().any(|(queue, due)| due == 0 && !self.queues.contains_key(&queue))
+    }
+
+    /// Returns a sequence that no routed message exceeds, and that all later ones will.
+    #[must_use]
+    pub fn last_sequence(&self) -> u64 {
+        self.outbound.sequence
+    }
+
+    /// Returns whether a routed message with a sequence up to this one still awaits its receipt.
+    #[must_use]
+    pub fn has_pending_upto(&self, sequence: u64) -> bool {
+        self.outbound.flows.values().any(|flow| flow.look(At::FIRST, |letter| letter.key <= sequence) == Some(true))
+    }
+
     /// Returns how many messages have left their queues and are not known to have arrived. A delayed message counts in its internal
     /// queue until it is routed.
     #[must_use]

@@ -14,7 +14,7 @@ async fn no_base_is_begun_for_a_backup_that_nobody_asks_for_any_more() {
     let directory = TempDir::new().unwrap();
     let group = empty_group(&directory).await;
     let (archiver, jobs) = (Arc::new(archive_in(&directory).1), Jobs::default());
-    let ask = |backup: &str| jobs.ask(backup, BackupStep::Base, &group, &archiver);
+    let ask = |backup: &str| jobs.ask(backup, BackupStep::Base, &group, &archiver, async {});
     let another = jobs.turn.acquire().await.unwrap();
     ask("given-up");
     ask("wanted");

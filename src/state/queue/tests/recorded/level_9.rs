@@ -147,7 +147,7 @@ fn story() -> Vec<Entry> {
     });
     story.write(&|commands| (6..11).for_each(|number| commands.put(&[work.into()], &message("work", number))));
     let tail = story.log.entries.last_mut().unwrap();
-    tail.bytes = only_published(tail.bytes.clone(), |_| None, |_| Some(QueueAttributes::default()));
+    tail.bytes = only_published(tail.bytes.clone(), |_| None, |_| Some(QueueAttributes::default()), |_| None);
     story.log.entries
 }
 

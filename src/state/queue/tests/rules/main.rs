@@ -17,6 +17,8 @@ use ferrymq_wire::Reader;
 const A: QueueId = QueueId::MIN;
 const B: QueueId = QueueId::new(2).unwrap();
 const C: QueueId = QueueId::new(3).unwrap();
+/// A restore treats it as a stream.
+const LOG: QueueId = QueueId::new(8).unwrap();
 
 /// A shard with its log, and its leader's dispatcher of queue `A`.
 #[derive(Default)]
@@ -115,7 +117,12 @@ impl Shard {
             restored.apply(if position < cuts[shard] {
                 entry
             } else {
-                only_published(entry, extent_of, |_| attributes.cloned())
+                only_published(
+                    entry,
+                    extent_of,
+                    |_| attributes.cloned(),
+                    |queue| (queue == LOG).then_some(*SKIPPED_TO.start()),
+                )
             });
         }
         restored

@@ -275,3 +275,38 @@ fn a_large_expiry_goes_out_in_few_bounded_batches_and_in_order() {
     let last = decode_message(target.open(2).message(B, 20_999 - 2 * 8192).unwrap().clone()).unwrap();
     assert_eq!((batches, target.machine.queue(B).unwrap().len(), last.body), (3, 21_000, "20999".into()));
 }
+
+#[test]
+fn a_restored_log_that_lacks_a_late_dead_letter_gives_no_message_a_lower_offset() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    target.put(LOG, &[message("before")]);
+    route(&mut source, &[LOG.into()]);
+    let shipment = source.shipment(source.machine.flows().next().unwrap());
+    target.write(|commands| {
+        commands.put(&[LOG.into()], &message("ahead"));
+        commands.pending_at(0, 3);
+        commands.forward(&shipment);
+        commands.put(&[LOG.into()], &message("behind"));
+    });
+
+    let restored = target.restored(&[3, 1], 1, &[4, 2]);
+    assert_eq!(restored.bodies(LOG), ["before", "ahead", "behind"]);
+    let offsets: Vec<u64> = restored.messages(LOG).into_iter().map(|(offset, _)| offset).collect();
+    assert_eq!(offsets, [1, SKIPPED_TO.start() + 1, SKIPPED_TO.start() + 2]);
+}
+
+#[test]
+fn a_backup_can_wait_for_the_letters_of_a_deleted_queue_and_not_for_later_ones() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    let before = source.machine.last_sequence();
+    assert!(!source.machine.has_unrouted_of_deleted());
+    source.write(|commands| commands.delete(A));
+    assert!(source.machine.has_unrouted_of_deleted());
+
+    route(&mut source, &[B.into()]);
+    let after = source.machine.last_sequence();
+    assert!(!source.machine.has_unrouted_of_deleted());
+    assert!(source.machine.has_pending_upto(after) && !source.machine.has_pending_upto(before));
+    forward(&mut source, &mut target, B);
+    assert!(!source.machine.has_pending_upto(after));
+}
