@@ -295,27 +295,31 @@ impl Backups {
             let cut = |cut: ShardCut| self.back_up_shard(cut.group, backup, BackupStep::Cut, Some(cut), got_on);
             cuts.extend(try_join_all(wave.into_iter().map(cut)).await?.into_iter().map(|(cut, _)| cut));
         }
-        // A message that was forwarded by the first ends stems from a transaction that is whole by the second ones.
-        if self.catalogue.has_queue_rules() {
-            cuts = self.take_ends(cuts, &format!("{backup} forwarded"), got_on).await?;
-            for cut in &mut cuts {
-                cut.forwarded_upto = Some(cut.last());
-            }
+        let mut cuts = self.take_ends(cuts, |base| BackupStep::End { base }, backup, got_on).await?;
+        // The level may have been raised meanwhile.
+        self.catalogue.catch_up().await.map_err(|refusal| refusal.to_string())?;
+        if !self.catalogue.has_queue_rules() {
+            return Ok(cuts);
         }
-        self.take_ends(cuts, backup, got_on).await
+        // A message that was forwarded by the first ends stems from a transaction that is whole by the second ones.
+        for cut in &mut cuts {
+            cut.forwarded_upto = Some(cut.last());
+        }
+        self.take_ends(cuts, |base| BackupStep::SecondEnd { base }, backup, got_on).await
     }
 
     /// Extends each cut to the current end of its shard's log.
     async fn take_ends(
         &self,
         cuts: Vec<ShardCut>,
+        step_from: fn(String) -> BackupStep,
         backup: &str,
         got_on: &Mutex<Instant>,
     ) -> Result<Vec<ShardCut>, NotMade> {
         // The catalogue is asked only so that its cut gets archived. A backup includes no catalogue entries after the
         // cut.
         let end = |cut: ShardCut| {
-            let step = BackupStep::End { base: cut.base.clone() };
+            let step = step_from(cut.base.clone());
             self.back_up_shard(cut.group, backup, step, Some(cut), got_on)
         };
         let ended = try_join_all(cuts.into_iter().map(end)).await?;

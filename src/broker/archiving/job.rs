@@ -32,8 +32,11 @@ pub(crate) enum BackupStep {
     Base,
     /// A cut as of now. It need not be archived yet.
     Cut,
-    /// The current end of the log, reported once everything from `base` to there is archived.
+    /// The current end of the log, reported once everything from `base` to there is archived. It is taken after the shard's
+    /// routed messages have arrived.
     End { base: String },
+    /// The same again, taken at once: docs/decisions/0064-transactions.md. It is requested only from level 9 on.
+    SecondEnd { base: String },
 }
 
 /// A shard's progress in a backup step.
@@ -109,7 +112,7 @@ impl Jobs {
         format!("{began_at:020} {backup}")
     }
 
-    /// Returns a shard's progress in a backup step. Starts the step if it is new, or has failed earlier. An end is taken only
+    /// Returns a shard's progress in a backup step. Starts the step if it is new, or has failed earlier. A first end is taken only
     /// after `before_end`.
     pub(crate) fn ask<M: Machine>(
         &self,
@@ -158,17 +161,27 @@ impl Jobs {
                     let Some(_turn) = turn_of(&job, &cuts).await else { return };
                     archiver.cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
                 }
-                BackupStep::End { base } => {
-                    before_end.await;
-                    match archiver.end_for_backup(&group, &base).await {
-                        Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),
-                        ended => ended.map(|last| ShardBackup::Ended { last }),
-                    }
-                }
+                BackupStep::End { base } => end(&archiver, &group, &base, before_end).await,
+                BackupStep::SecondEnd { base } => end(&archiver, &group, &base, async {}).await,
             };
             lock(&job).state = made.unwrap_or_else(|error| ShardBackup::Failed { reason: error.to_string() });
         });
         begun
+    }
+}
+
+/// Takes the end of a shard's log after `before`, which sees all that was committed when it was requested.
+async fn end<M: Machine>(
+    archiver: &Archiver,
+    group: &Group<M>,
+    base: &str,
+    before: impl Future<Output = ()>,
+) -> Result<ShardBackup, ArchivingError> {
+    archiver.catch_up(group).await?;
+    before.await;
+    match archiver.end_for_backup(group, base).await {
+        Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),
+        ended => ended.map(|last| ShardBackup::Ended { last }),
     }
 }
 

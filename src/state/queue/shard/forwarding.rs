@@ -59,10 +59,10 @@ impl ShardMachine {
         origin.next_due().is_some_and(|(due, _)| due <= died_by) || fronts.any(|died| died <= died_by)
     }
 
-    /// Returns whether a deleted queue has dead letters that are due to be routed.
+    /// Returns whether a deleted queue has dead letters that are still to be routed, or retried.
     #[must_use]
     pub fn has_unrouted_of_deleted(&self) -> bool {
-        self.scheduled().any(|(queue, due)| due == 0 && !self.queues.contains_key(&queue))
+        self.scheduled().any(|(queue, _)| !self.queues.contains_key(&queue))
     }
 
     /// Returns a sequence that no routed message exceeds, and that all later ones will.
