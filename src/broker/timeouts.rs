@@ -18,3 +18,5 @@ pub(crate) const FOR_DEAD_LETTERS: Duration = Duration::from_millis(500);
 /// How long the deletion of a queue waits for the settlements of other nodes, and before that for its turn to ask them. Both
 /// together are less than an attempt.
 pub(crate) const TO_FLUSH: Duration = Duration::from_secs(2);
+/// How long a backup waits for outbound messages. A target may stay away, or its disk full, and a backup is still wanted then.
+pub(crate) const FOR_BACKUP: Duration = Duration::from_secs(10);

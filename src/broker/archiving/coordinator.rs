@@ -73,7 +73,7 @@ impl Backups {
         Some(match held {
             Held::Catalogue(group) => self.jobs.ask(backup, step, &group, archiver, async {}),
             Held::Shard(group) => {
-                self.jobs.ask(backup, step, &group, archiver, self.replicas.clone().await_routed(shard))
+                self.jobs.ask(backup, step, &group, archiver, self.replicas.clone().await_forwarded(shard))
             }
         })
     }

@@ -33,7 +33,7 @@ pub(crate) enum BackupStep {
     /// A cut as of now. It need not be archived yet.
     Cut,
     /// The current end of the log, reported once everything from `base` to there is archived. It is taken after the shard's
-    /// routed messages have arrived.
+    /// outbound messages have arrived.
     End { base: String },
     /// The same again, taken at once: docs/decisions/0064-transactions.md. It is requested only from level 9 on.
     SecondEnd { base: String },

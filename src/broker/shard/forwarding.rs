@@ -9,12 +9,14 @@
 //! | `routing.rs` | finds the target queues of messages that are due, and records them |
 //! | `sending.rs` | sends routed messages to their shards, and records the receipts |
 //! | `reading.rs` | reads the messages of a batch from the log |
+//! | `waiting.rs` | wakes the forwarder, and lets a client's call or a backup wait until outbound messages have arrived |
 //! | `shared.rs` | [`Forwarding`]: the limits that all shards of a node share |
 
 mod reading;
 mod routing;
 mod sending;
 mod shared;
+mod waiting;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,23 +24,17 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_queue::{Flow, QueueId, ShardMachine};
+use ferrymq_queue::{Flow, QueueId};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::{sync::Notify, time::sleep};
 
 pub(super) use self::shared::Forwarding;
 use super::{Replica, Replicas};
-use crate::timeouts::FOR_DEAD_LETTERS;
 
 /// The wait after a job that got nothing done, and while the leader may not forward.
 const RETRY: Duration = Duration::from_millis(250);
 /// The longest sleep while messages are scheduled, as the time of day may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
-/// How long a backup waits for routed messages. A target may stay away, or its disk full, and a backup is still wanted then.
-const FOR_BACKUP: Duration = Duration::from_secs(10);
 /// Queues that a job serves before it waits for the results.
 const QUEUES_AT_ONCE: usize = 128;
 
@@ -61,55 +57,6 @@ impl Job {
             Self::Route(_) => JobKind::Route,
             Self::Send(target, _) => JobKind::Send(*target),
         }
-    }
-}
-
-impl Replicas {
-    /// Wakes a shard's leader to check its outbound messages. The shard may be locked.
-    pub(super) fn wake_forwarding(&self, shard: u32) {
-        if let Some(replica) = self.get(shard) {
-            replica.outbound.notify_one();
-            replica.forwarded.notify_waiters();
-        }
-    }
-
-    /// Waits until the present dead letters of a queue have arrived, for at most [`FOR_DEAD_LETTERS`]. Returns none if the caller
-    /// is to ask again: they may not have arrived, or this node does not lead its shard.
-    pub(crate) async fn await_dead_letters(&self, shard: u32, queue: QueueId) -> Option<()> {
-        let replica = self.get(shard).filter(|replica| replica.serves().is_some())?;
-        // These calls must not take all requests of a link while a target is away.
-        let permit = self.forwarding.waiting_calls.try_acquire();
-        let died_by = replica.group.machine().machine().now(0);
-        let until = permit.is_ok().then(|| Instant::now() + FOR_DEAD_LETTERS);
-        wait_while(&replica, until, |machine| machine.has_dead_letters_in_flight(queue, died_by)).await
-    }
-
-    /// Waits until the messages have arrived that a restore could not route again, as their queue or their binding may be gone.
-    pub(crate) async fn await_routed(self: Arc<Self>, shard: u32) {
-        let Some(replica) = self.get(shard) else { return };
-        let until = Some(Instant::now() + FOR_BACKUP);
-        let routed = wait_while(&replica, until, ShardMachine::has_unrouted_of_deleted).await;
-        let last = replica.group.machine().machine().last_sequence();
-        let arrived = wait_while(&replica, until, |machine| machine.has_pending_upto(last)).await;
-        if routed.and(arrived).is_none() {
-            tracing::warn!(
-                shard,
-                "a backup goes on though dead letters or delayed messages have not reached their targets; if their queue or \
-                 binding was deleted in the last seconds, it can lack them: make another backup"
-            );
-        }
-    }
-}
-
-/// Waits while a condition on outbound messages holds. Returns none if it still holds at `until`, or at once without that.
-async fn wait_while(replica: &Replica, until: Option<Instant>, holds: impl Fn(&ShardMachine) -> bool) -> Option<()> {
-    loop {
-        let changed = replica.forwarded.notified();
-        let is_waiting = holds(replica.group.machine().machine());
-        if !is_waiting {
-            return Some(());
-        }
-        timeout_at(until?, changed).await.ok()?;
     }
 }
 

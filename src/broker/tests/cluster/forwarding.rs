@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use ferrymq_broker::{PlacementRefusal, RestoreOrder, RestoreTarget, Statistics, TopicRefusal};
+use ferrymq_broker::{PlacementRefusal, Policy, RestoreOrder, RestoreTarget, Statistics, TopicRefusal};
 use ferrymq_core::{
     Annotations, BindingDeclaration, DeadLetterStrategy, DeathReason, ExchangeDeclaration, ExchangeKind,
-    LogDeclaration, Overflow, QueueAttributes, Transaction,
+    LogDeclaration, Overflow, QueueAttributes, QueueType, Transaction,
 };
 use ferrymq_testkit::SimulatedDisk;
 use tokio::time::Instant;
@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{
     backups::{archive_in, archiving, back_up, opener},
     logs::log,
+    policies::cap,
     space::alone_on,
     topics::topic,
     *,
@@ -455,6 +456,35 @@ async fn a_cluster_that_is_restored_under_its_old_id_has_its_delayed_messages_an
         client.consume("due", 0).await;
         assert_eq!(bodies(&client.receive(1).await), ["near"]);
         until_total(&cluster, 1, |it| it.queues.delayed).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_waits_for_a_retry_only_if_its_queue_has_lost_its_dead_letter_exchange() {
+    const FOR_BACKUP: Duration = Duration::from_secs(10);
+    in_time(async {
+        let directory = TempDir::new().unwrap();
+        let cluster = archiving(1, &archive_in(directory.path())).await;
+        let mut attributes = dying_into("work", "none").attributes;
+        attributes.dead_letter_strategy = Some(DeadLetterStrategy::AtLeastOnce);
+        cluster.node(0).put_policy(Policy { attributes, ..cap("/", "work") }).await.unwrap();
+        let mut client = cluster.client(0).await;
+        // A classic queue ignores a policy that has a strategy.
+        let attributes = QueueAttributes { queue_type: Some(QueueType::Quorum), ..Default::default() };
+        client.session.declare_queue(QueueDeclaration { attributes, ..queue("work") }).await.unwrap();
+        client.fill("work", 0..1).await;
+        reject(&client, "work", 1).await;
+        until_total(&cluster, 1, |it| it.queues.outbound).await;
+
+        let begun = Instant::now();
+        back_up(&cluster, "with").await;
+        assert!(begun.elapsed() < FOR_BACKUP);
+
+        cluster.node(0).put_policy(cap("/", "work")).await.unwrap();
+        let begun = Instant::now();
+        back_up(&cluster, "without").await;
+        assert!(begun.elapsed() >= FOR_BACKUP);
     })
     .await;
 }

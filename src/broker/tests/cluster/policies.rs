@@ -9,7 +9,7 @@ fn length(most: u64) -> QueueAttributes {
     QueueAttributes { max_length: Some(most), ..QueueAttributes::default() }
 }
 
-fn cap(host: &str, pattern: &str) -> Policy {
+pub(crate) fn cap(host: &str, pattern: &str) -> Policy {
     Policy {
         virtual_host: host.into(),
         kind: PolicyKind::Regular,

@@ -128,7 +128,7 @@ impl Schedule {
         self.rows.last_that(|_| true).as_ref().map(Letter::due)
     }
 
-    pub(super) fn next_due(&self) -> Option<u64> {
+    pub(crate) fn next_due(&self) -> Option<u64> {
         self.rows.look(At::FIRST, Letter::due)
     }
 }

@@ -59,10 +59,19 @@ impl ShardMachine {
         origin.next_due().is_some_and(|(due, _)| due <= died_by) || fronts.any(|died| died <= died_by)
     }
 
-    /// Returns whether a deleted queue has dead letters that are still to be routed, or retried.
+    /// Returns whether a dead letter that was due by `died_by`, or a delayed message that was due by `due_by`, is still to be
+    /// routed. Both are milliseconds since 1970: the first by the shard's clock, the second by the time of day.
     #[must_use]
-    pub fn has_unrouted_of_deleted(&self) -> bool {
-        self.scheduled().any(|(queue, _)| !self.queues.contains_key(&queue))
+    pub fn has_unrouted(&self, died_by: u64, due_by: u64) -> bool {
+        self.outbound.origins.values().any(|origin| {
+            origin.dead.next_due().is_some_and(|due| due <= died_by)
+                || origin.delayed.next_due().is_some_and(|due| due <= due_by)
+        })
+    }
+
+    /// Returns the queues, including deleted ones, whose dead letters have not all arrived.
+    pub fn dead_letter_sources(&self) -> impl Iterator<Item = QueueId> {
+        self.outbound.origins.keys().copied().filter(|queue| self.outbound_dead_letters(*queue) > 0)
     }
 
     /// Returns a sequence that no routed message exceeds, and that all later ones will.

@@ -296,17 +296,26 @@ fn a_restored_log_that_lacks_a_late_dead_letter_gives_no_message_a_lower_offset(
 }
 
 #[test]
-fn a_backup_can_wait_for_the_letters_of_a_deleted_queue_and_not_for_later_ones() {
+fn a_backup_can_wait_for_the_present_dead_letters_and_not_for_later_ones() {
     let (mut source, mut target) = (with_dead_letters(), Shard::new());
-    let before = source.machine.last_sequence();
-    assert!(!source.machine.has_unrouted_of_deleted());
+    let (before, died_by) = (source.machine.last_sequence(), source.machine.now(0));
+    assert!(source.machine.has_unrouted(died_by, 0));
     source.write(|commands| commands.delete(A));
-    assert!(source.machine.has_unrouted_of_deleted());
 
     route(&mut source, &[B.into()]);
     let after = source.machine.last_sequence();
-    assert!(!source.machine.has_unrouted_of_deleted());
+    assert!(!source.machine.has_unrouted(died_by, 0));
     assert!(source.machine.has_pending_upto(after) && !source.machine.has_pending_upto(before));
+    assert!(source.machine.dead_letter_sources().eq([A]));
     forward(&mut source, &mut target, B);
     assert!(!source.machine.has_pending_upto(after));
+    assert_eq!(source.machine.dead_letter_sources().count(), 0);
+}
+
+#[test]
+fn a_letter_that_waits_for_a_retry_is_not_unrouted_and_has_not_arrived() {
+    let mut source = with_dead_letters();
+    route(&mut source, &[]);
+    assert!(!source.machine.has_unrouted(source.machine.now(0), u64::MAX));
+    assert!(source.machine.dead_letter_sources().eq([A]));
 }
