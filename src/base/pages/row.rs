@@ -29,6 +29,7 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Reads an integer written by [`put_number`].
+    #[inline]
     pub fn number(&mut self) -> Option<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -43,6 +44,7 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Reads an integer written by [`put_signed`].
+    #[inline]
     pub fn signed(&mut self) -> Option<i64> {
         let number = self.number()?;
         Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
@@ -50,6 +52,7 @@ impl<'a> Unpacker<'a> {
 }
 
 /// Writes an integer: one byte for those below 128, ten at most.
+#[inline]
 pub fn put_number(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push((value & 0x7f) as u8 | 0x80);
@@ -59,6 +62,7 @@ pub fn put_number(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Writes a signed integer. A magnitude below 64 takes one byte.
+#[inline]
 pub fn put_signed(out: &mut Vec<u8>, value: i64) {
     put_number(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }

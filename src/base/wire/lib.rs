@@ -49,6 +49,7 @@ macro_rules! integer {
         /// # Errors
         ///
         /// [`Malformed::Short`] if too few bytes are left.
+        #[inline]
         pub fn $name(&mut self, field: &'static str) -> Result<$type, Malformed> {
             self.need(field, size_of::<$type>())?;
             Ok(self.buffer.$get())
@@ -73,6 +74,7 @@ impl Reader {
     /// # Errors
     ///
     /// [`Malformed::Short`] if it is longer than the remaining input.
+    #[inline]
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, Malformed> {
         let length = self.u32(field)? as usize;
         self.need(field, length)?;
@@ -84,6 +86,7 @@ impl Reader {
     /// # Errors
     ///
     /// [`Malformed`] if it is longer than the remaining input, or not UTF-8.
+    #[inline]
     pub fn text(&mut self, field: &'static str) -> Result<ByteString, Malformed> {
         ByteString::try_from(self.bytes(field)?).map_err(|_| Malformed::NotText { field })
     }
@@ -106,6 +109,7 @@ impl Reader {
         self.buffer
     }
 
+    #[inline]
     fn need(&self, field: &'static str, wanted: usize) -> Result<(), Malformed> {
         let left = self.buffer.len();
         if left < wanted { Err(Malformed::Short { field, wanted, left }) } else { Ok(()) }
