@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_core::Message;
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::{QueueId, command::queue_id, message::encoded};
 
@@ -25,21 +26,22 @@ impl From<QueueId> for Target {
 /// An encoded message, and its queues in one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publish {
-    pub(crate) targets: Vec<Target>,
+    /// Most messages have one, and every replica decodes it.
+    pub(crate) targets: SmallVec<[Target; 1]>,
     pub(crate) message: Bytes,
 }
 
 impl Publish {
     /// Encodes a message for these queues.
     #[must_use]
-    pub fn new(targets: Vec<Target>, message: &Message) -> Self {
-        Self { targets, message: encoded(message) }
+    pub fn new(targets: impl IntoIterator<Item = Target>, message: &Message) -> Self {
+        Self { targets: targets.into_iter().collect(), message: encoded(message) }
     }
 
     /// Returns the same message for other queues, without copying it.
     #[must_use]
     pub fn with_targets(&self, targets: Vec<Target>) -> Self {
-        Self { targets, message: self.message.clone() }
+        Self { targets: targets.into(), message: self.message.clone() }
     }
 
     /// Returns the bytes that it takes in a command.
@@ -54,7 +56,7 @@ impl Publish {
     }
 
     pub(crate) fn decode(from: &mut Reader) -> Result<Self, Malformed> {
-        let mut targets = Vec::new();
+        let mut targets = SmallVec::<[Target; 1]>::new();
         for _ in 0..from.u32("targets")? {
             targets.push(Target { queue: queue_id(from)?, is_delayed: from.u8("is delayed")? > 0 });
         }

@@ -200,7 +200,7 @@ impl Batch<Flow> {
             if is_for_log && let Some(annotations) = &mut message.annotations {
                 annotations.ttl = None;
             }
-            let publish = Publish::new(vec![self.kind.target], &message);
+            let publish = Publish::new([self.kind.target], &message);
             bytes += publish.size();
             if bytes > BATCH_BYTES && !publishes.is_empty() {
                 break;
