@@ -27,7 +27,6 @@ use super::{
 const RETRY: Duration = Duration::from_millis(100);
 /// A connection that receives nothing for this long is closed.
 const SILENCE: Duration = Duration::from_secs(3);
-const READ_BYTES: usize = 64 << 10;
 /// Larger than one packet, even a jumbo frame, but small enough for the slowest usable link.
 const PROBE_BYTES: usize = 10 << 10;
 const LANES: usize = 3;
@@ -315,7 +314,7 @@ pub(super) async fn read_answers(
     let mut ticks = interval(PING);
     let (mut heard, mut moved, mut taken) = (Instant::now(), Instant::now(), 0);
     loop {
-        buffer.reserve(READ_BYTES);
+        frame::make_room(&mut buffer);
         tokio::select! {
             biased;
             _ = ticks.tick() => {

@@ -11,6 +11,11 @@ const MAX_FRAME_BYTES: usize = 80 << 20;
 /// A larger frame takes over the buffer that it was read into. Batched appends (4 MiB plus headers) stay below this:
 /// under load they arrive back to back, and the buffer would have to grow again for each.
 const LARGE_FRAME_BYTES: usize = 5 << 20;
+/// The room for one read between frames.
+const READ_BYTES: usize = 64 << 10;
+/// An incomplete frame gets room for at most this many times the bytes that have arrived. So a length alone allocates little,
+/// and a batch of appends is seldom moved twice.
+const GROWTH: usize = 64;
 /// The maximum size of a hello. Nothing larger is read before the peer is identified.
 const MAX_HELLO_BYTES: usize = 4096;
 const MAGIC: u32 = 0x4C51_4D46;
@@ -74,6 +79,13 @@ pub(super) fn head(kind: Kind, number: u64, beginning: &[u8], more: usize) -> By
     out.freeze()
 }
 
+/// Makes room for the next read. A long frame has got its room from [`take`], and would be copied as a whole to get more.
+pub(super) fn make_room(buffer: &mut BytesMut) {
+    if buffer.len() < READ_BYTES {
+        buffer.reserve(READ_BYTES);
+    }
+}
+
 /// Removes and returns the first frame in `buffer`, if it is complete.
 pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
     let Some(length) = buffer.first_chunk::<4>() else { return Ok(None) };
@@ -82,8 +94,7 @@ pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes")));
     }
     if buffer.len() < length + 4 {
-        // Reserve no more than has already arrived, or a four-byte length alone could allocate tens of megabytes.
-        buffer.reserve((length + 4 - buffer.len()).min(buffer.len()));
+        buffer.reserve((length + 4 - buffer.len()).min(GROWTH * buffer.len()));
         return Ok(None);
     }
     let mut reader = Reader::new(buffer.split_to(length + 4).split_off(4).freeze());
@@ -215,6 +226,20 @@ mod tests {
         let mut buffer = BytesMut::from(&claimed.to_le_bytes()[..]);
         assert!(take(&mut buffer).unwrap().is_none());
         assert!(buffer.capacity() < 1024);
+    }
+
+    #[test]
+    fn the_buffer_of_a_long_frame_grows_once() {
+        let frame = head(Kind::Raft, 1, &vec![0; 2 << 20], 0);
+        let (mut buffer, mut capacities) = (BytesMut::new(), Vec::new());
+        for part in frame.chunks(READ_BYTES) {
+            assert!(take(&mut buffer).unwrap().is_none());
+            make_room(&mut buffer);
+            buffer.extend_from_slice(part);
+            capacities.push(buffer.capacity());
+        }
+        capacities.dedup();
+        assert_eq!(capacities, [READ_BYTES, frame.len()]);
     }
 
     #[test]

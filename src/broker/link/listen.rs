@@ -32,7 +32,6 @@ const SILENCE: Duration = Duration::from_secs(10);
 /// The keepalive interval while frames keep arriving without a ping. The dialler's pings are queued behind those
 /// frames, and it sees no progress once the remaining frames are in socket and proxy buffers.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
-const READ_BYTES: usize = 64 << 10;
 const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of concurrently handled requests per connection.
 const MAX_REQUESTS: usize = 1024;
@@ -218,7 +217,7 @@ async fn read<R: Receive>(
         if out.is_spent() {
             return Err(io::Error::other("there was no room for an answer"));
         }
-        buffer.reserve(READ_BYTES);
+        frame::make_room(&mut buffer);
         if timeout(SILENCE, input.read_buf(&mut buffer)).await?? == 0 {
             return Ok(());
         }
