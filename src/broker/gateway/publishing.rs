@@ -164,7 +164,7 @@ impl ShardClient {
             Routing::Walk(mut walk) => {
                 walk.set_stored_in(went_to);
                 walk.set_gone(gone.iter().copied().collect());
-                finish_walk(&self.catalogue, walk).await.ok()
+                finish_walk(&self.catalogue, walk).await.ok().map(|(destinations, _)| destinations)
             }
         };
         // The name may have gone to another virtual host, also during the walk. The publisher may have no permissions there.

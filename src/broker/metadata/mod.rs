@@ -27,7 +27,7 @@ pub(crate) use client::{CatalogueClient, OpenCatalogue};
 pub(crate) use level::LEVEL_OF_RENEWAL;
 pub(crate) use location::QueueLocation;
 pub(crate) use machine::CatalogueMachine;
-pub(crate) use routing::{find_queues, finish_walk, finish_walk_with_misses};
+pub(crate) use routing::{find_queues, finish_walk};
 
 /// The catalogue's own group.
 pub(crate) const CATALOGUE_GROUP: u32 = 0;

@@ -27,19 +27,16 @@ pub(crate) async fn find_queues(queues: Queues, key: &str) -> Option<Vec<Target>
 }
 
 /// Runs a walk to completion. Its costly matches are offloaded in the same way.
-pub(crate) async fn finish_walk(catalogue: &CatalogueClient, walk: Box<Walk>) -> Result<Destinations, Refusal> {
-    Ok(finish_walk_with_misses(catalogue, walk).await?.0)
-}
-
-/// Does the same, and also returns [`Walk::has_missed`], for a caller that has not caught up.
-pub(crate) async fn finish_walk_with_misses(
+///
+/// Returns the finished walk too, which knows what the result depends on.
+pub(crate) async fn finish_walk(
     catalogue: &CatalogueClient,
     mut walk: Box<Walk>,
-) -> Result<(Destinations, bool), Refusal> {
+) -> Result<(Destinations, Box<Walk>), Refusal> {
     let mut step = walk.advance(Some(PLACES_AT_ONCE));
     loop {
         match step {
-            Step::Done(destinations) => return Ok((destinations, walk.has_missed())),
+            Step::Done(destinations) => return Ok((destinations, walk)),
             Step::LookUp => {
                 tokio::task::coop::consume_budget().await;
                 catalogue.read(|catalogue| catalogue.look_up(&mut walk))?;

@@ -9,7 +9,7 @@ use tokio::task::yield_now;
 
 use super::{Session, replies::is_reply};
 use crate::{
-    metadata::{find_queues, finish_walk_with_misses},
+    metadata::{find_queues, finish_walk},
     refusal::unavailable,
 };
 
@@ -72,7 +72,8 @@ impl Session {
             Routing::Walk(mut walk) => {
                 walk.set_gone(gone.clone());
                 // Boxed, so that the future of a plain publish does not grow.
-                return Box::pin(finish_walk_with_misses(&self.node.catalogue, walk)).await;
+                let (destinations, walk) = Box::pin(finish_walk(&self.node.catalogue, walk)).await?;
+                return Ok((destinations, walk.has_missed()));
             }
         };
         let names = || (message.exchange.to_string(), self.host.to_string());

@@ -230,6 +230,11 @@ impl Walk {
         self.has_missed
     }
 
+    /// Returns whether the message's headers were needed. If not, its properties had no influence.
+    pub fn has_read_headers(&self) -> bool {
+        self.headers.is_some()
+    }
+
     /// Matches the message at the exchanges that were looked up. With a `bound`, stops before a match that needs more
     /// than about that many pattern nodes or header comparisons.
     pub fn advance(&mut self, bound: Option<usize>) -> Step {

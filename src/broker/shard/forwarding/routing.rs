@@ -24,6 +24,23 @@ const BUSY_FROM: usize = 32;
 /// The time from the start of such a job to the start of the next.
 const LINGER: Duration = Duration::from_millis(20);
 
+/// The targets that were found for a message. Most messages of a batch go the same way as the one before them.
+struct Found {
+    message: Message,
+    targets: Vec<Target>,
+    has_read_headers: bool,
+}
+
+impl Found {
+    /// Returns whether another message of the same queue has the same targets. Those without a key take turns among partitions.
+    fn holds_for(&self, other: &Message) -> bool {
+        let Message { exchange, routing_key, properties, annotations, body: _ } = &self.message;
+        !routing_key.is_empty()
+            && (exchange, routing_key, annotations) == (&other.exchange, &other.routing_key, &other.annotations)
+            && (!self.has_read_headers || *properties == other.properties)
+    }
+}
+
 impl Forwarder {
     /// Routes one batch of each of these queues. Returns whether anything was recorded.
     pub(super) async fn route(&self, mut origins: &[QueueId]) -> bool {
@@ -76,10 +93,18 @@ impl Forwarder {
         let mut router = batch.into_router(self.node.catalogue.read(|it| it.incarnation(self.shard)).ok()?);
         let (mut matching, spares_disks) = (Duration::ZERO, self.node.shards.spares_disks());
         let is_kept = self.replica.group.machine().machine().kept_dead_letters(origin) > 0;
+        let mut last: Option<Found> = None;
         while let Some((message, died_in)) = router.next_message() {
-            let begun = Instant::now();
-            let targets = self.targets_of(origin, &message, died_in).await?;
-            matching += begun.elapsed();
+            let found = match last.take().filter(|last| last.holds_for(&message)) {
+                Some(found) => found,
+                None => {
+                    let begun = Instant::now();
+                    let found = self.targets_of(origin, &message, died_in).await?;
+                    matching += begun.elapsed();
+                    found
+                }
+            };
+            let targets = last.insert(found).targets.clone();
             if targets.is_empty() {
                 self.warn_of_unroutable(&message, died_in, is_kept);
             }
@@ -101,23 +126,19 @@ impl Forwarder {
     }
 
     /// Returns a message's targets, or `None` if they cannot be determined now.
-    async fn targets_of(
-        &self,
-        origin: QueueId,
-        message: &Message,
-        died_in: Option<&QueueConfig>,
-    ) -> Option<Vec<Target>> {
+    async fn targets_of(&self, origin: QueueId, message: &Message, died_in: Option<&QueueConfig>) -> Option<Found> {
+        let nowhere = || Some(Found { message: message.clone(), targets: Vec::new(), has_read_headers: true });
         let (catalogue, reader) = (&self.node.catalogue, self.node.local.settings.header_reader);
         let turn = self.node.forwarding.turn.fetch_add(message.routing_key.is_empty().into(), Ordering::Relaxed);
         let walk = catalogue.read(|catalogue| match died_in {
             Some(queue) => Some(catalogue.route_dead_letter(queue.virtual_host.as_str(), message, turn, reader)),
             None => catalogue.route_due(origin, message, turn, reader),
         });
-        let Some(walk) = walk.ok()? else { return Some(Vec::new()) };
-        let Destinations { mut queues, delayed } = match finish_walk(catalogue, walk).await {
-            Ok(destinations) => destinations,
+        let Some(walk) = walk.ok()? else { return nowhere() };
+        let (Destinations { mut queues, delayed }, walk) = match finish_walk(catalogue, walk).await {
+            Ok(finished) => finished,
             // It has too many keys for its exchanges, and must not hold up those behind it.
-            Err(Refusal::Precondition { .. }) => return Some(Vec::new()),
+            Err(Refusal::Precondition { .. }) => return nowhere(),
             Err(_) => return None,
         };
         if let Some(config) = died_in {
@@ -127,11 +148,12 @@ impl Forwarder {
                 catalogue.predates_host(origin, config.virtual_host.as_str())
             });
             if is_foreign.ok()? {
-                return Some(Vec::new());
+                return nowhere();
             }
         }
         let delayed = delayed.into_iter().map(|(queue, _)| Target { queue, is_delayed: true });
-        Some(queues.into_iter().map(|(queue, _)| Target::from(queue)).chain(delayed).collect())
+        let targets = queues.into_iter().map(|(queue, _)| Target::from(queue)).chain(delayed).collect();
+        Some(Found { message: message.clone(), targets, has_read_headers: walk.has_read_headers() })
     }
 
     fn warn_of_unroutable(&self, message: &Message, died_in: Option<&QueueConfig>, is_kept: bool) {
@@ -167,6 +189,34 @@ impl Forwarder {
                     self.node.shards.put(shard, None, |commands| commands.put(&[*target], message));
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_core::{Annotations, ExchangeName, RoutingKey};
+
+    use super::*;
+    use crate::node::fixture::message;
+
+    #[test]
+    fn targets_are_reused_only_if_all_that_routing_has_read_is_equal() {
+        let key = |key| RoutingKey::new(key).unwrap();
+        let keyed = |name| Message { routing_key: key(name), ..message() };
+        let found = |name, has_read_headers| Found { message: keyed(name), targets: Vec::new(), has_read_headers };
+        let mut other = Message { body: "other".into(), ..keyed("a") };
+        assert!(found("a", true).holds_for(&other));
+        other.properties.bytes = "other".into();
+        assert!(found("a", false).holds_for(&other) && !found("a", true).holds_for(&other));
+
+        assert!(!found("", false).holds_for(&keyed("")));
+        for other in [
+            keyed("b"),
+            Message { exchange: ExchangeName::new("other").unwrap(), ..keyed("a") },
+            Message { annotations: Annotations { bcc: vec![key("b")], ..Default::default() }.boxed(), ..keyed("a") },
+        ] {
+            assert!(!found("a", false).holds_for(&other), "{other:?}");
         }
     }
 }
