@@ -359,6 +359,7 @@ impl ShardMachine {
         self.gone.add(queue);
         self.passing.remove(&queue);
         self.guards.remove(&queue);
+        effects.has_outbound |= self.outbound.origins.contains_key(&queue);
         self.outbound.queue_deleted(queue);
         let Some(mut removed) = self.queues.remove(&queue) else { return };
         removed.drop_rules();

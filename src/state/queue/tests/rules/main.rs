@@ -34,6 +34,8 @@ struct Shard {
     term: u64,
     time: u64,
     dropped: u64,
+    /// Whether the last entry has changed outbound messages.
+    has_outbound: bool,
 }
 
 impl Shard {
@@ -71,6 +73,7 @@ impl Shard {
         let mut effects = Effects::default();
         let answer = self.machine.apply(at, entry.clone(), &mut effects);
         assert_eq!(self.follower.apply(at, entry.clone(), &mut Effects::default()), answer);
+        self.has_outbound = effects.has_outbound;
         let state = saved(&self.follower);
         assert_eq!(state, saved(&self.machine));
         self.follower = ShardMachine::restore(&mut Reader::new(state), None).unwrap();

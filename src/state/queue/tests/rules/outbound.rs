@@ -248,9 +248,11 @@ fn delayed_messages_go_out_when_due_and_are_deleted_with_their_queue() {
     source.time = 1020;
     source.write(|commands| commands.create(A));
     assert!(source.machine.due(A, 1009).is_none(), "a stamp that is ahead releases nothing");
+    assert!(!source.machine.has_unrouted(1020, 1009) && source.machine.has_unrouted(0, 1010));
     route(&mut source, &[B.into()]);
     assert!(source.bodies(A) == ["year"] && source.machine.scheduled().eq([(A, 1000 + MAX_DELAY)]));
     source.write(|commands| commands.delete(A));
+    assert!(source.has_outbound, "a backup may wait for them");
     forward(&mut source, &mut target, B);
     assert_eq!(target.bodies(B), ["a", "b", "c"]);
     assert_eq!(target.messages(B)[0].1, annotated("a", |it| it.was_delayed = true));
