@@ -9,7 +9,7 @@ use super::{
     link::LOCK,
     plan::{Left, Plan},
     rest,
-    rules::safeguards,
+    rules::missing_safeguards,
 };
 use crate::{ctl::policies, table::pairs, told::told};
 
@@ -82,20 +82,17 @@ impl AdminApi {
         Ok(())
     }
 
-    /// Returns the queues that can drop what they would dead-letter or refuse in RabbitMQ. A declaration does not show that: it
+    /// Returns the queues that can drop what they would keep, dead-letter or refuse in RabbitMQ. A declaration does not show that: it
     /// succeeds where a `Topic` has made the queue without a type, or another policy displaces the imported one.
     pub(super) async fn unguarded_queues(&self, plan: &Plan) -> Result<Vec<Left>, ImportError> {
         let mut found = Vec::new();
         for queue in &plan.queues {
-            let mut lacking = safeguards(&queue.in_rabbitmq);
-            if !lacking.is_empty() {
-                let in_force = safeguards(&self.attributes(&queue.name).await?);
-                lacking.retain(|it| !in_force.contains(it));
-            }
+            let lacking = missing_safeguards(queue, &self.attributes(&queue.name).await?);
             if !lacking.is_empty() {
                 let why = format!(
                     "queue '{}' lacks {} in FerryMQ, and can drop messages that RabbitMQ would not; set that in its Topic or \
-                     by a policy. Policies for quorum queues pass over a queue that was created as a classic one",
+                     in the policy that applies to it: only one does, and the lower of two limits wins. Policies for quorum \
+                     queues pass over a queue that was created as a classic one",
                     queue.name,
                     pairs(lacking)
                 );

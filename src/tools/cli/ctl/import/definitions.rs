@@ -30,6 +30,8 @@ pub(super) struct Definitions {
     /// Likewise.
     pub(super) host_limits: Option<Vec<Limits>>,
     pub(super) default_queue_type: Option<String>,
+    /// RabbitMQ is older than 4, or does not say: its quorum queues may have no default delivery limit.
+    pub(super) may_predate_4: bool,
 }
 
 impl Definitions {
@@ -133,6 +135,12 @@ impl Queue {
         self.given(key).into_iter().flatten().find_map(Value::as_str)
     }
 
+    /// Returns what the queue does when it is full. Only for this key, and only in a quorum queue, a policy precedes the argument.
+    pub(super) fn overflow(&self) -> Option<&str> {
+        let by_policy = self.effective_policy_definition.get("overflow").filter(|_| self.kind == "quorum");
+        by_policy.and_then(Value::as_str).or_else(|| self.text("overflow"))
+    }
+
     fn given(&self, key: &str) -> [Option<&Value>; 2] {
         [self.arguments.get(&format!("x-{key}")), self.effective_policy_definition.get(key)]
     }
@@ -140,12 +148,20 @@ impl Queue {
     /// Returns the lowest reported delivery limit, or the default if none is reported: the statistics do not always
     /// include it.
     pub(super) fn lowest_delivery_limit(&self) -> Option<u64> {
-        let by_policy = self.effective_policy_definition.get("delivery-limit").filter(|_| self.kind == "quorum");
-        let told = [Some(&self.delivery_limit), self.arguments.get("x-delivery-limit"), by_policy];
-        if told.into_iter().flatten().all(Value::is_null) {
-            return (self.kind == "quorum").then_some(USUAL_DELIVERY_LIMIT);
+        if self.has_default_delivery_limit() {
+            return Some(USUAL_DELIVERY_LIMIT);
         }
-        told.into_iter().flatten().filter_map(Value::as_u64).min()
+        self.delivery_limits().filter_map(Value::as_u64).min()
+    }
+
+    /// Returns whether it is a quorum queue for which no delivery limit is reported.
+    pub(super) fn has_default_delivery_limit(&self) -> bool {
+        self.kind == "quorum" && self.delivery_limits().all(Value::is_null)
+    }
+
+    fn delivery_limits(&self) -> impl Iterator<Item = &Value> {
+        let by_policy = self.effective_policy_definition.get("delivery-limit").filter(|_| self.kind == "quorum");
+        [Some(&self.delivery_limit), self.arguments.get("x-delivery-limit"), by_policy].into_iter().flatten()
     }
 }
 

@@ -125,9 +125,15 @@ impl Management {
             user_limits: self.newer("/api/user-limits").await?,
             host_limits: self.newer(&format!("/api/vhost-limits/{name}")).await?,
             default_queue_type: self.default_queue_type(virtual_host).await?,
+            may_predate_4: self.major_version().await.is_none_or(|major| major < 4),
         };
         definitions.apply_policies();
         Ok(definitions)
+    }
+
+    async fn major_version(&self) -> Option<u32> {
+        let overview: Value = self.get("/api/overview?disable_stats=true").await.ok()?;
+        overview["rabbitmq_version"].as_str()?.split('.').next()?.parse().ok()
     }
 
     async fn default_queue_type(&self, virtual_host: &str) -> Result<Option<String>, ImportError> {

@@ -137,6 +137,11 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     let default_type = definitions.default_queue_type.as_deref();
     for queue in definitions.queues.iter().filter(|queue| is_wanted(Vertex::Queue(&queue.name))) {
         plan_queue(queue, default_type, only, &broken, &mut plan);
+        if definitions.may_predate_4 && queue.has_default_delivery_limit() && why_not(queue).is_none() {
+            let why = "RabbitMQ 3 redelivers without a limit; a quorum queue of FerryMQ drops or dead-letters a message at \
+                       a delivery limit of 20 by default. To keep such messages, add delivery-limit: -1 to the queue's policy";
+            plan.leave("rules", &queue.name, why);
+        }
     }
     // Queues that expire into others come last, so that their dead letters do not interleave with the targets' own
     // messages.
@@ -220,7 +225,7 @@ fn plan_queue(
             dead_letter_exchange: queue.text("dead-letter-exchange").map(str::to_owned),
             dead_letter_routing_key: queue.text("dead-letter-routing-key").map(str::to_owned),
             dead_letter_strategy: queue.text("dead-letter-strategy").and_then(DeadLetterStrategy::from_word),
-            overflow: queue.text("overflow").and_then(Overflow::from_word),
+            overflow: queue.overflow().and_then(Overflow::from_word),
             ..Attributes::default()
         },
         lacks_dead_letter_route: topology::dead_letter_target(queue).is_some_and(|target| broken.contains(&target)),

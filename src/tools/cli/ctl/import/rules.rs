@@ -94,8 +94,20 @@ impl Rules {
     }
 }
 
+/// Returns the names and values of the attributes that a queue needs beside those `in_force`, to drop no more than in RabbitMQ.
+pub(super) fn missing_safeguards(queue: &NewQueue, in_force: &Attributes) -> Vec<(&'static str, String)> {
+    let (mut missing, present) = (safeguards(&queue.in_rabbitmq), safeguards(in_force));
+    missing.retain(|it| !present.contains(it));
+    let limit = in_force.delivery_limit.and_then(|limit| u64::try_from(limit).ok());
+    if limit.is_some_and(|limit| queue.delivery_limit.is_none_or(|before| limit < before)) {
+        let before = queue.delivery_limit.and_then(|limit| limit.try_into().ok()).unwrap_or(-1);
+        missing.extend(Attributes { delivery_limit: Some(before), ..Attributes::default() }.entries());
+    }
+    missing
+}
+
 /// Returns the names and values of those attributes that keep a queue from dropping messages.
-pub(super) fn safeguards(of: &Attributes) -> Vec<(&'static str, String)> {
+fn safeguards(of: &Attributes) -> Vec<(&'static str, String)> {
     let has_exchange = of.dead_letter_exchange.is_some();
     let kept = Attributes {
         overflow: of.overflow.filter(|it| *it != Overflow::DropHead),
@@ -115,6 +127,21 @@ mod tests {
 
     fn attributes(json: &str) -> Attributes {
         serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn a_lower_delivery_limit_than_in_rabbitmq_is_reported() {
+        for (before, now, wanted) in [
+            (None, Some(20), Some("-1")),
+            (Some(50), Some(20), Some("50")),
+            (Some(20), Some(20), None),
+            (Some(20), Some(-1), None),
+            (None, None, None),
+        ] {
+            let queue = NewQueue { delivery_limit: before, ..NewQueue::default() };
+            let missing = missing_safeguards(&queue, &Attributes { delivery_limit: now, ..Attributes::default() });
+            assert_eq!(missing.first().map(|(_, value)| value.as_str()), wanted, "{before:?} and {now:?}");
+        }
     }
 
     #[test]

@@ -55,6 +55,25 @@ fn queues_that_belong_to_a_program_or_are_of_another_kind_stay_and_so_do_their_m
 }
 
 #[test]
+fn the_overflow_of_a_policy_precedes_the_argument_only_in_a_quorum_queue() {
+    let both = r#""arguments":{"x-overflow":"drop-head"},"effective_policy_definition":{"overflow":"reject-publish"}"#;
+    for (kind, overflow) in [("quorum", Overflow::RejectPublish), ("classic", Overflow::DropHead)] {
+        assert_eq!(queue(&format!(r#","type":"{kind}",{both}"#)).queues[0].in_rabbitmq.overflow, Some(overflow));
+    }
+}
+
+#[test]
+fn a_quorum_queue_of_rabbitmq_3_is_reported_if_it_gets_a_delivery_limit() {
+    for (may_predate_4, arguments, reports) in [(true, "", 1), (true, r#""x-delivery-limit":5"#, 0), (false, "", 0)] {
+        let queue = format!(
+            r#"[{{"name":"q","type":"quorum","durable":true,"auto_delete":false,"arguments":{{{arguments}}}}}]"#
+        );
+        let plan = plan(&Definitions { may_predate_4, ..definitions("[]", &queue, "[]") }, &[]);
+        assert_eq!(plan.left.iter().filter(|left| left.kind == "rules").count(), reports, "{plan:?}");
+    }
+}
+
+#[test]
 fn a_quorum_queue_of_which_no_delivery_limit_is_told_has_the_usual_one() {
     for (more, limit) in [
         (r#","type":"quorum""#, Some(20)),
