@@ -91,8 +91,9 @@ impl AdminApi {
             if !lacking.is_empty() {
                 let why = format!(
                     "queue '{}' lacks {} in FerryMQ, and can drop messages that RabbitMQ would not; set that in its Topic or \
-                     in the policy that applies to it: only one does, and the lower of two limits wins. Policies for quorum \
-                     queues pass over a queue that was created as a classic one",
+                     in the policy that applies to it: only one does. Policies for quorum queues pass over a queue that was \
+                     created as a classic one. For a delivery limit, follow \
+                     docs/migrating-from-rabbitmq.md#raising-a-delivery-limit instead",
                     queue.name,
                     pairs(lacking)
                 );

@@ -139,7 +139,8 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
         plan_queue(queue, default_type, only, &broken, &mut plan);
         if definitions.may_predate_4 && queue.has_default_delivery_limit() && why_not(queue).is_none() {
             let why = "RabbitMQ 3 redelivers without a limit; a quorum queue of FerryMQ drops or dead-letters a message at \
-                       a delivery limit of 20 by default. To keep such messages, add delivery-limit: -1 to the queue's policy";
+                       a delivery limit of 20 by default. To keep such messages, see \
+                       docs/migrating-from-rabbitmq.md#raising-a-delivery-limit";
             plan.leave("rules", &queue.name, why);
         }
     }
