@@ -90,10 +90,8 @@ impl AdminApi {
             let lacking = missing_safeguards(queue, &self.attributes(&queue.name).await?);
             if !lacking.is_empty() {
                 let why = format!(
-                    "queue '{}' lacks {} in FerryMQ, and can drop messages that RabbitMQ would not; set that in its Topic or \
-                     in the policy that applies to it: only one does. Policies for quorum queues pass over a queue that was \
-                     created as a classic one. For a delivery limit, follow \
-                     docs/migrating-from-rabbitmq.md#raising-a-delivery-limit instead",
+                    "queue '{}' lacks {} in FerryMQ, and can drop messages that RabbitMQ would not; see \
+                     docs/migrating-from-rabbitmq.md#settings-that-a-queue-lacks",
                     queue.name,
                     pairs(lacking)
                 );

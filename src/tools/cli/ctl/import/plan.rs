@@ -140,7 +140,7 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
         if definitions.may_predate_4 && queue.has_default_delivery_limit() && why_not(queue).is_none() {
             let why = "RabbitMQ 3 redelivers without a limit; a quorum queue of FerryMQ drops or dead-letters a message at \
                        a delivery limit of 20 by default. To keep such messages, see \
-                       docs/migrating-from-rabbitmq.md#raising-a-delivery-limit";
+                       docs/migrating-from-rabbitmq.md#settings-that-a-queue-lacks";
             plan.leave("rules", &queue.name, why);
         }
     }
