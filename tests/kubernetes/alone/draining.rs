@@ -1,5 +1,8 @@
 //! A broker that holds a gigabyte is emptied and goes, and clients go on.
 
+use std::os::unix::fs::FileExt;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use ferrymq_api::MessageQueue;
@@ -45,8 +48,11 @@ const STEADY: [&str; 9] = [
 /// How long the broker may take to be emptied and to go.
 const DRAINED: Duration = Duration::from_secs(60);
 
-/// The longest that a publisher may wait for a confirm meanwhile, in milliseconds.
+/// The longest that a publisher may wait for a confirm meanwhile, in milliseconds, besides its wait for the disk.
 const LONGEST_PAUSE_MS: f64 = 500.0;
+
+/// The most of a pause that is put down to the disk, in milliseconds: the brokers may be what keeps it busy.
+const MOST_FOR_DISK_MS: f64 = 500.0;
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]
@@ -69,7 +75,7 @@ async fn a_gigabyte_is_moved_off_a_broker_while_clients_go_on() {
         until("the broker to be gone", DRAINED, async || (world.pods().await.len() == 3).then_some(())).await;
         since.elapsed()
     };
-    let (took, meanwhile) = futures::join!(emptied, bench(&stay, &STEADY));
+    let (took, (meanwhile, sync)) = futures::join!(emptied, with_longest_sync(bench(&stay, &STEADY)));
     for trouble in ["nacked", "lost_confirms", "reconnects", "errors"] {
         assert_eq!(meanwhile[trouble], 0, "{trouble}");
     }
@@ -79,10 +85,29 @@ async fn a_gigabyte_is_moved_off_a_broker_while_clients_go_on() {
     world.healthy().await;
     println!(
         "measured: one of four brokers with 1 GB emptied and gone in {:.1} s; confirms meanwhile p99 {meanwhile:.1} ms, before \
-         {before:.1} ms; longest pause {pause:.0} ms",
+         {before:.1} ms; longest pause {pause:.0} ms, longest sync of the disk {sync:.0} ms",
         took.as_secs_f64()
     );
-    assert!(pause < LONGEST_PAUSE_MS, "{pause} ms");
+    // A confirm waits for the sync that is in progress, and then for its own.
+    let for_disk = (2.0 * sync).min(MOST_FOR_DISK_MS);
+    assert!(pause < LONGEST_PAUSE_MS + for_disk, "a pause of {pause:.0} ms, with syncs of up to {sync:.0} ms");
+}
+
+/// Runs `work`, and also returns the milliseconds of the longest sync meanwhile on the disk that has the test cluster's volumes.
+async fn with_longest_sync<T>(work: impl Future<Output = T>) -> (T, f64) {
+    let (working, done) = mpsc::channel::<()>();
+    let probe = thread::spawn(move || {
+        let (file, mut longest) = (tempfile::tempfile_in("/var/tmp").expect("a file is made"), Duration::ZERO);
+        while done.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+            let since = Instant::now();
+            file.write_all_at(&[1; 4096], 0).and_then(|()| file.sync_data()).expect("the disk works");
+            longest = longest.max(since.elapsed());
+        }
+        longest
+    });
+    let result = work.await;
+    drop(working);
+    (result, probe.join().expect("the probe ends").as_secs_f64() * 1000.0)
 }
 
 /// Of the time from publish to confirm, in milliseconds.
