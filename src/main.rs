@@ -23,7 +23,6 @@ use ferrymq_cli::{
     mq,
 };
 use tokio::runtime::Builder;
-use tracing_subscriber::EnvFilter;
 
 mod launch;
 
@@ -205,16 +204,11 @@ async fn purge(running: &ferrymq_server::Running) -> Infallible {
     }
 }
 
-/// Services log as JSON; what people type logs only what goes wrong. `FERRYMQ_LOG` asks for more.
 fn log(command: &Command) {
-    let service = matches!(command, Command::Operator | Command::Broker { .. });
-    let default = if service { "info,openraft=error" } else { "error,openraft=off,lapin=off" };
-    let filter = EnvFilter::try_from_env("FERRYMQ_LOG").unwrap_or_else(|_| EnvFilter::new(default));
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    if service {
-        subscriber.json().init();
-    } else {
-        subscriber.compact().init();
+    match command {
+        Command::Broker { .. } => ferrymq_log::start_for_service("ferrymq", env::var("FERRYMQ_NODE_NAME").ok()),
+        Command::Operator => ferrymq_log::start_for_service("ferrymq-operator", env::var("POD_NAME").ok()),
+        _ => ferrymq_log::start_for_command(),
     }
 }
 
