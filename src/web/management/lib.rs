@@ -8,7 +8,7 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `serve.rs` | [`fn@serve`], [`serve_metrics`]: the HTTP servers, their connection limits and shutdown |
+//! | `serve.rs` | [`fn@serve`], [`serve_metrics`]: the HTTP servers and their connection limits |
 //! | `router.rs` | [`fn@router`]: maps routes to handlers |
 //! | `handlers.rs` | one handler for each call |
 //! | `metrics.rs` | [`MetricsPort`], and the `/metrics` endpoint |

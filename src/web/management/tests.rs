@@ -129,6 +129,7 @@ async fn every_call_of_the_client_is_answered() {
         password_version: "1".to_owned(),
         permissions: Vec::new(),
         restrictions: Default::default(),
+        tags: Vec::new(),
     };
     let view = client.declare_user(&declaration).await.unwrap();
     assert_eq!(view.declared.as_ref().and_then(|declared| declared.owner.clone()), Some(declaration.owner));
