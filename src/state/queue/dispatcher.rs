@@ -45,6 +45,24 @@ pub struct Wanted {
     pub place: Location,
 }
 
+/// What a leader has counted for a queue in its term.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeliveryCounts {
+    /// Deliveries and gets.
+    pub delivered: u64,
+    /// Those of them whose message was requeued before.
+    pub redelivered: u64,
+    /// Deliveries whose message has left the queue.
+    pub settled: u64,
+}
+
+impl DeliveryCounts {
+    fn count(&mut self, delivery: Unsettled) {
+        self.delivered += 1;
+        self.redelivered += u64::from(delivery.returns > 0);
+    }
+}
+
 /// Dispatches the messages of one queue to its consumers.
 #[derive(Debug, Default)]
 pub struct Dispatcher {
@@ -74,6 +92,7 @@ pub struct Dispatcher {
     /// takeover.
     active: Option<ConsumerKey>,
     takeover: Option<u64>,
+    counts: DeliveryCounts,
 }
 
 impl Dispatcher {
@@ -131,6 +150,7 @@ impl Dispatcher {
                 found.turn = turn;
             });
             self.hold_in(queue, holding, to);
+            self.counts.count(holding);
             out.push(Dispatched { to, holding, message });
         }
         None
@@ -169,7 +189,14 @@ impl Dispatcher {
         let (message, _) = self.next_ready(queue, false)?;
         let holding = queue.holding(message)?;
         self.hold_in(queue, holding, key);
+        self.counts.count(holding);
         Some(holding)
+    }
+
+    /// Returns the counts of its deliveries.
+    #[must_use]
+    pub fn counts(&self) -> DeliveryCounts {
+        self.counts
     }
 
     /// Returns the message that this get has already taken, for when it is retried.
@@ -278,6 +305,14 @@ impl Dispatcher {
         queue.len().saturating_sub((self.holdings.len() + locked) as u64 + hidden)
     }
 
+    /// Whether a message is in the queue, and is neither unsettled, locked nor about to be removed.
+    #[must_use]
+    pub fn is_ready(&self, queue: &Queue, message: u64) -> bool {
+        let is_passed = self.selection.is_none() && message < self.cursor && !self.returned.contains(message);
+        let is_taken = is_passed || self.holdings.has(message) || self.is_hidden(message) || queue.is_locked(message);
+        !is_taken && queue.contains(message)
+    }
+
     /// Whether far more memory is allocated than the unsettled messages need.
     #[must_use]
     pub fn has_spare_room(&self) -> bool {
@@ -331,6 +366,7 @@ impl Dispatcher {
             selection.release(message);
         }
         if let Some(holder) = self.holdings.remove(message) {
+            self.counts.settled += u64::from(is_settled);
             self.count_held(holder.key, is_settled);
         }
     }

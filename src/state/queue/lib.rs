@@ -76,7 +76,7 @@ mod window;
 
 pub use command::{CommandWriter, DeleteIf, Request, encode_request};
 pub use dead_letter::{dead_letter, is_cycle};
-pub use dispatcher::{Consumer, Dispatched, Dispatcher, Enforcement, Wanted};
+pub use dispatcher::{Consumer, DeliveryCounts, Dispatched, Dispatcher, Enforcement, Wanted};
 pub use message::{decode as decode_message, encode as encode_message};
 pub use numbers::Numbers;
 pub use opened::OpenedEntry;

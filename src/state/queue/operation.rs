@@ -1,4 +1,4 @@
-//! The level 9 commands other than `Put`. Each is an operation in Postcard, followed by its messages, which are read
+//! The commands from level 9 on, other than `Put`. Each is an operation in Postcard, followed by its messages, which are read
 //! without copying. Postcard encodes by position: new variants come last, and no type in here may get another field.
 
 use ferrymq_core::DeathReason;
@@ -112,9 +112,13 @@ pub(crate) enum Operation {
         shard: u32,
         entry: u64,
     },
+    Withdraw {
+        queue: QueueId,
+        messages: Numbers,
+    },
 }
 
-/// All of these need level 9.
+/// All of these need at least level 9.
 impl CommandWriter {
     /// Sets the rules of a queue, creating it if necessary. Only a higher revision takes effect, unless the queue's
     /// revision equals `replaces`: a restored catalogue may be behind its shards.
@@ -219,5 +223,12 @@ impl CommandWriter {
     /// At the home, once all other shards have answered `Finished`: drops the decision.
     pub fn forget(&mut self, id: TransactionId) {
         self.operation(&Operation::Forget(id), &[]);
+    }
+
+    /// Removes messages that were not delivered. Unlike [`CommandWriter::accept`], it does not make the next leader conclude that
+    /// the messages before them were delivered. It needs level 10.
+    pub fn withdraw(&mut self, queue: QueueId, messages: &[u64]) {
+        self.settled += messages.len();
+        self.operation(&Operation::Withdraw { queue, messages: Numbers::of(messages) }, &[]);
     }
 }

@@ -198,6 +198,11 @@ impl ShardMachine {
         self.queues.iter().map(|(id, queue)| (*id, queue))
     }
 
+    /// The queues from `first` on, by number.
+    pub fn queues_from(&self, first: QueueId) -> impl Iterator<Item = (QueueId, &Queue)> {
+        self.queues.range(first..).map(|(id, queue)| (*id, queue))
+    }
+
     /// Whether an applied entry still holds live messages.
     #[must_use]
     pub fn needs(&self, entry: u64) -> bool {

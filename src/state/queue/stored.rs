@@ -1,6 +1,6 @@
 //! A queue's replicated state: which messages it has and their locations in the log, never the messages themselves.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
@@ -8,6 +8,7 @@ use ferrymq_wire::{Fields, Malformed};
 
 use crate::{
     QueueConfig, Unsettled, message,
+    numbers::last_in,
     returns::Returns,
     rules::{Amount, Rules},
     runs::{Location, Runs},
@@ -132,6 +133,12 @@ impl Queue {
         self.runs.next(number)
     }
 
+    /// Returns the last message whose number is in `range`.
+    #[must_use]
+    pub fn last_in(&self, range: Range<u64>) -> Option<u64> {
+        last_in(range, |number| self.next(number))
+    }
+
     /// Returns the entries that hold the messages from `number` on, in order, each with its live bytes.
     pub fn entries_from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> {
         self.runs.entries_from(number)
@@ -223,7 +230,9 @@ impl Queue {
         self.rules().is_some_and(|rules| rules.refuses(self.len(), more))
     }
 
-    pub(crate) fn time_of(&self, number: u64) -> Option<u64> {
+    /// Returns when a message that is in the queue arrived, in milliseconds since 1970.
+    #[must_use]
+    pub fn time_of(&self, number: u64) -> Option<u64> {
         self.runs.time_of(number)
     }
 

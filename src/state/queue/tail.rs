@@ -159,6 +159,7 @@ fn kept_of(
         }
         Operation::Fail { .. }
         | Operation::Remove { .. }
+        | Operation::Withdraw { .. }
         | Operation::Held { .. }
         | Operation::SkipSequences
         | Operation::Route(_)

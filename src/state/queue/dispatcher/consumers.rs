@@ -53,9 +53,15 @@ impl Attached {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        !self.is_resting
-            && self.under_way.leaves_room_in(self.consumer.window)
-            && self.consumer.prefetch.is_none_or(|prefetch| self.held < u32::from(prefetch))
+        !self.is_resting && self.has_credit() && !self.is_full()
+    }
+
+    fn has_credit(&self) -> bool {
+        self.under_way.leaves_room_in(self.consumer.window)
+    }
+
+    fn is_full(&self) -> bool {
+        self.consumer.prefetch.is_some_and(|prefetch| self.held >= u32::from(prefetch))
     }
 }
 
@@ -147,6 +153,24 @@ impl Dispatcher {
     #[must_use]
     pub fn consumers(&self) -> usize {
         self.consumers.len()
+    }
+
+    /// Whether there are consumers, and none of them may get a message now.
+    #[must_use]
+    pub fn is_saturated(&self) -> bool {
+        !self.consumers.is_empty() && self.next_consumer().is_none()
+    }
+
+    /// Counts the consumers that hold all that their prefetch allows.
+    #[must_use]
+    pub fn consumers_full(&self) -> usize {
+        self.consumers.values().filter(|attached| attached.is_full()).count()
+    }
+
+    /// Counts the consumers whose prefetch allows more, but that have no credit.
+    #[must_use]
+    pub fn consumers_without_credit(&self) -> usize {
+        self.consumers.values().filter(|attached| !attached.is_full() && !attached.has_credit()).count()
     }
 
     /// Returns the keys of the attached consumers.

@@ -98,6 +98,7 @@ impl ShardMachine {
             Operation::Held { queue, taken, .. } => {
                 self.queues.get_mut(&queue).and_then(Queue::rules_mut)?.summary.taken = taken
             }
+            Operation::Withdraw { queue, messages } => self.withdraw(queue, &messages, applying.effects),
             Operation::SkipSequences => self.outbound.skip_sequences(applying.at.time),
             Operation::Route(routes) => self.route(routes, applying.effects),
             Operation::Retries(sequences) => applying.retries = sequences,

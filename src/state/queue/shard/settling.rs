@@ -90,6 +90,19 @@ impl ShardMachine {
             each(messages, stored, |stored, message| settling.remove(stored, message, reason));
         });
     }
+
+    /// Removes messages out of turn. If that leaves a gap, gaps prove no deliveries until the queue has been empty.
+    pub(super) fn withdraw(&mut self, queue: QueueId, messages: &Numbers, effects: &mut Effects) {
+        let pages = self.pages();
+        self.settle(queue, effects, |settling, stored| {
+            each(messages, stored, |stored, message| {
+                if stored.contains(message) && stored.first() < message {
+                    stored.make_rules(pages.as_ref()).summary.is_reordered = true;
+                }
+                settling.remove(stored, message, Reason::Done)
+            });
+        });
+    }
 }
 
 /// Calls `act` for each of `messages` in order; `act` returns whether the message exists. After a missing message, this
@@ -101,5 +114,77 @@ pub(super) fn each(messages: &Numbers, queue: &mut Queue, mut act: impl FnMut(&m
         while let Some(message) = next.filter(|message| *message < end) {
             next = if act(queue, message) { Some(message + 1) } else { queue.next(message + 1) };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_wire::Reader;
+
+    use super::*;
+    use crate::{CommandWriter, ConsumerKey, Dispatcher, EntryMetadata, Request, encode_request};
+
+    const QUEUE: QueueId = QueueId::MIN;
+    const GET: ConsumerKey = ConsumerKey { node: 1, consumer: 1 };
+
+    fn apply(shard: &mut ShardMachine, sequence: u64, write: impl FnOnce(&mut CommandWriter)) {
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        write(&mut commands);
+        encode_request(&Request { node: 1, session: 1, sequence, commands: commands.take() }, &mut entry);
+        shard.apply(EntryMetadata { entry: sequence, term: 1, time: 1 }, entry.freeze(), &mut Effects::default());
+    }
+
+    fn five_messages() -> ShardMachine {
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: "body".into(),
+            annotations: None,
+        };
+        let mut shard = ShardMachine::new(None);
+        apply(&mut shard, 1, |commands| (0..5).for_each(|_| commands.enqueue(QUEUE, &message)));
+        shard
+    }
+
+    fn take_all(dispatcher: &mut Dispatcher, queue: &Queue) -> Vec<u64> {
+        std::iter::from_fn(|| dispatcher.take(queue, GET)).map(|taken| taken.message).collect()
+    }
+
+    #[test]
+    fn a_new_leader_marks_nothing_before_a_withdrawn_message() {
+        let mut shard = five_messages();
+        apply(&mut shard, 2, |commands| commands.withdraw(QUEUE, &[4]));
+        let mut saved = Vec::new();
+        shard.save().write(&mut |piece: &[u8]| std::io::Write::write_all(&mut saved, piece)).unwrap();
+        let restored = ShardMachine::restore(&mut Reader::new(saved.into()), None).unwrap();
+        for shard in [shard, restored] {
+            let (queue, mut dispatcher) = (shard.queue(QUEUE).unwrap(), Dispatcher::default());
+            assert!(dispatcher.orphans(queue, 100).is_empty());
+            assert_eq!(take_all(&mut dispatcher, queue), [1, 2, 3, 5]);
+            assert_eq!((queue.last_in(0..5), queue.last_in(4..5)), (Some(3), None));
+        }
+    }
+
+    #[test]
+    fn deliveries_go_on_in_order_around_a_withdrawn_message() {
+        let (mut shard, mut dispatcher) = (five_messages(), Dispatcher::default());
+        dispatcher.take(shard.queue(QUEUE).unwrap(), GET).unwrap();
+        apply(&mut shard, 2, |commands| commands.withdraw(QUEUE, &[3]));
+        dispatcher.removed(3);
+        let queue = shard.queue(QUEUE).unwrap();
+        assert_eq!([1, 2, 3].map(|message| dispatcher.is_ready(queue, message)), [false, true, false]);
+        assert_eq!(dispatcher.ready(queue), 3);
+        assert_eq!(take_all(&mut dispatcher, queue), [2, 4, 5]);
+    }
+
+    #[test]
+    fn withdrawing_the_oldest_messages_gives_a_queue_no_rules() {
+        let mut shard = five_messages();
+        apply(&mut shard, 2, |commands| commands.withdraw(QUEUE, &[1, 2, 9]));
+        let queue = shard.queue(QUEUE).unwrap();
+        assert_eq!((queue.len(), queue.has_rules()), (3, false));
     }
 }
