@@ -264,7 +264,7 @@ spec:
                     - name
                   x-kubernetes-list-type: map
                 listeners:
-                  description: "The ports for clients. Default: AMQP 0-9-1 at port 5672; where `tls` is set, over TLS at port 5671 as well."
+                  description: "The ports for clients. Default: AMQP 0-9-1 at port 5672; where `tls` is set, over TLS at port 5671 as well.\nA list replaces these defaults. The management API and the console are served only if it names a listener for them."
                   items:
                     description: A port for clients.
                     properties:
@@ -359,7 +359,7 @@ spec:
                           - message: "expose.brokerHost is for eachBroker: true; without it no broker has a Service of its own"
                             rule: "!has(self.brokerHost) || (has(self.eachBroker) && self.eachBroker)"
                       from:
-                        description: "Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody."
+                        description: "Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody;\nfor the protocol `prometheus`, those of `networkPolicy.metricsFrom`."
                         items:
                           description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                           properties:
@@ -458,6 +458,8 @@ spec:
                         description: What is spoken there.
                         enum:
                           - amqp
+                          - management
+                          - prometheus
                         type: string
                       tls:
                         description: Whether TLS is spoken there.
@@ -477,6 +479,10 @@ spec:
                   x-kubernetes-validations:
                     - message: "two listeners have the same port; give each its own"
                       rule: "self.all(l, self.exists_one(m, m.port == l.port))"
+                    - message: "no listener has the protocol amqp, and a list of listeners replaces the usual ones; add one with name amqp, protocol amqp and port 5672"
+                      rule: "self.exists(l, l.protocol == 'amqp')"
+                    - message: "a listener with the protocol prometheus cannot have tls: true; take that out, and say in its from who may connect"
+                      rule: "!self.exists(l, l.protocol == 'prometheus' && has(l.tls) && l.tls)"
                 mirrors:
                   description: "On how many brokers a queue is kept that says nothing of it itself. A message is confirmed when it is on the disks\nof most of them. Default: 3, or replicas where these are fewer."
                   format: int32
@@ -1983,7 +1989,7 @@ spec:
                         description: The listener.
                         type: string
                       protocol:
-                        description: What is spoken there.
+                        description: "What is spoken there: `amqp`, `amqps`, `http` or `https`."
                         type: string
                     required:
                       - address

@@ -25,6 +25,10 @@ impl Launch for InThisProcess {
 }
 
 impl LaunchedBroker for Broker {
+    fn addresses(&self) -> Vec<(String, std::net::SocketAddr)> {
+        self.running.client_addresses().to_vec()
+    }
+
     async fn ended(&mut self) -> String {
         tokio::select! {
             reason = self.running.failed() => reason,

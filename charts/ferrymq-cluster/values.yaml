@@ -38,6 +38,8 @@ cluster:
   # The ports for clients: [{name: amqp, protocol: amqp, port: 5672}], which is the default; with tls set, over TLS at port
   # 5671 as well ({name: amqps, protocol: amqp, port: 5671, tls: true}). A listener is reached from outside where it has
   # expose: {type: LoadBalancer}, or NodePort; and its from says who may connect. See docs/exposure.md.
+  # Beside one for AMQP, {name: management, protocol: management, port: 15672} serves the console and the management API,
+  # and {name: prometheus, protocol: prometheus, port: 15692} the metrics under RabbitMQ's names.
   listeners: []
 
   # Who may reach the brokers: {mode: Disabled} makes no NetworkPolicy, metricsFrom: [{namespaceSelector: …}] says who may
@@ -142,6 +144,7 @@ topics: {}
 #       topicPermissions:               # routing keys, by topic exchange
 #         - {exchange: order-created, write: "^paid"}
 #       limits: {maxConnections: 20, maxChannels: 200}
+#       tags: [monitoring]              # for the console and the management API
 #       deletionPolicy: Delete          # or Retain
 users: {}
 

@@ -454,7 +454,7 @@ spec:
                     - name
                   x-kubernetes-list-type: map
                 listeners:
-                  description: "The ports for clients. Default: AMQP 0-9-1 at port 5672; where `tls` is set, over TLS at port 5671 as well."
+                  description: "The ports for clients. Default: AMQP 0-9-1 at port 5672; where `tls` is set, over TLS at port 5671 as well.\nA list replaces these defaults. The management API and the console are served only if it names a listener for them."
                   items:
                     description: A port for clients.
                     properties:
@@ -549,7 +549,7 @@ spec:
                           - message: "expose.brokerHost is for eachBroker: true; without it no broker has a Service of its own"
                             rule: "!has(self.brokerHost) || (has(self.eachBroker) && self.eachBroker)"
                       from:
-                        description: "Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody."
+                        description: "Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody;\nfor the protocol `prometheus`, those of `networkPolicy.metricsFrom`."
                         items:
                           description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                           properties:
@@ -648,6 +648,8 @@ spec:
                         description: What is spoken there.
                         enum:
                           - amqp
+                          - management
+                          - prometheus
                         type: string
                       tls:
                         description: Whether TLS is spoken there.
@@ -667,6 +669,10 @@ spec:
                   x-kubernetes-validations:
                     - message: "two listeners have the same port; give each its own"
                       rule: "self.all(l, self.exists_one(m, m.port == l.port))"
+                    - message: "no listener has the protocol amqp, and a list of listeners replaces the usual ones; add one with name amqp, protocol amqp and port 5672"
+                      rule: "self.exists(l, l.protocol == 'amqp')"
+                    - message: "a listener with the protocol prometheus cannot have tls: true; take that out, and say in its from who may connect"
+                      rule: "!self.exists(l, l.protocol == 'prometheus' && has(l.tls) && l.tls)"
                 mirrors:
                   description: "On how many brokers a queue is kept that says nothing of it itself. A message is confirmed when it is on the disks\nof most of them. Default: 3, or replicas where these are fewer."
                   format: int32
@@ -2173,7 +2179,7 @@ spec:
                         description: The listener.
                         type: string
                       protocol:
-                        description: What is spoken there.
+                        description: "What is spoken there: `amqp`, `amqps`, `http` or `https`."
                         type: string
                     required:
                       - address
@@ -3040,6 +3046,16 @@ spec:
                   x-kubernetes-list-map-keys:
                     - virtualHost
                   x-kubernetes-list-type: map
+                tags:
+                  description: "What it may do in the management API and the console: `management`, `policymaker`, `monitoring`, `administrator`.\nDefault: it cannot use them."
+                  items:
+                    maxLength: 63
+                    type: string
+                  maxItems: 16
+                  type: array
+                  x-kubernetes-validations:
+                    - message: a tag must be management, policymaker, monitoring or administrator
+                      rule: "self.all(t, t in ['management', 'policymaker', 'monitoring', 'administrator'])"
                 topicPermissions:
                   description: "The routing keys that it may use, by topic exchange. They narrow `permissions`: an exchange that is not named here takes\nevery key."
                   items:

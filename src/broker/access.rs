@@ -20,6 +20,8 @@ pub(crate) struct Access {
     /// The number of the user that logged in, if it is a declared user. A later user of the same name is a different
     /// one.
     number: Option<u64>,
+    /// The user's permissions are not consulted, as long as the user exists.
+    is_unrestricted: bool,
     known: Mutex<Known>,
 }
 
@@ -47,11 +49,16 @@ impl Allowed {
 
 impl Access {
     /// Looks up a user's permissions. Refuses a user that has no access to the virtual host.
-    pub(crate) fn open(node: &Sessions, identity: &Identity, host: VirtualHostName) -> Result<Self, Refusal> {
+    pub(crate) fn open(
+        node: &Sessions,
+        identity: &Identity,
+        host: VirtualHostName,
+        is_unrestricted: bool,
+    ) -> Result<Self, Refusal> {
         let Identity { user, number, .. } = identity.clone();
         let (version, standing) =
             node.catalogue.read(|catalogue| (catalogue.users_version(), catalogue.standing(&user)))?;
-        let allowed = allowed(number, standing);
+        let allowed = allowed(number, standing, is_unrestricted);
         let may_use = match &allowed {
             Allowed::Nothing => false,
             Allowed::Everything => true,
@@ -61,7 +68,7 @@ impl Access {
             return Err(Refusal::Forbidden { reason: format!("access to vhost '{host}' refused for user '{user}'") });
         }
         let known = Mutex::new(Known { version, allowed, may_write: Vec::new() });
-        Ok(Self { user, host, number, known })
+        Ok(Self { user, host, number, is_unrestricted, known })
     }
 
     /// Refuses a session whose user or virtual host was deleted.
@@ -170,7 +177,8 @@ impl Access {
         })?;
         let mut known = self.known();
         if let Some((version, standing)) = changed {
-            *known = Known { version, allowed: allowed(self.number, standing), may_write: Vec::new() };
+            *known =
+                Known { version, allowed: allowed(self.number, standing, self.is_unrestricted), may_write: Vec::new() };
         }
         Ok(known.allowed.clone())
     }
@@ -206,13 +214,14 @@ pub(crate) fn number_of(standing: &Standing) -> Option<u64> {
     }
 }
 
-fn allowed(number: Option<u64>, standing: Standing) -> Allowed {
+fn allowed(number: Option<u64>, standing: Standing, is_unrestricted: bool) -> Allowed {
     if !is_same(number, &standing) {
         return Allowed::Nothing;
     }
     match standing {
         Standing::Gone => Allowed::Nothing,
         Standing::Everything => Allowed::Everything,
+        Standing::Declared { .. } if is_unrestricted => Allowed::Everything,
         Standing::Declared { rights, .. } => Allowed::By(rights),
     }
 }

@@ -19,6 +19,7 @@ const COUNTS: usize = Count::ElectionsWon as usize + 1;
 pub(crate) enum Count {
     Published,
     PublishedBytes,
+    Routed,
     Unroutable,
     Confirmed,
     Delivered,
@@ -32,9 +33,13 @@ pub(crate) enum Count {
     DiedOfMaxLength,
     DiedOfDeliveryLimit,
     OutboundDropped,
+    Logins,
     LoginsRefused,
     TransactionsCommitted,
     TransactionsFailed,
+    QueuesDeclared,
+    QueuesCreated,
+    QueuesDeleted,
     ElectionsWon,
 }
 

@@ -28,6 +28,7 @@
 //! | `lifecycle/` | `Lifecycle` | `lifecycle` | form, join, reconcile, transfer leadership, recover |
 //! | `admin/` | `Admin` | `admin` | topics, users, virtual hosts, policies, statistics |
 //! | `node/` | `Parts` | | [`Node`]: builds the duties, starts and stops them, dispatches messages |
+//! | `overseer/` | | | the ports of the management API and the console; `node/` keeps their state and passes on their calls |
 //!
 //! | beside the rooms | what is in it |
 //! |---|---|
@@ -58,6 +59,7 @@ mod link;
 mod local;
 mod metadata;
 mod node;
+mod overseer;
 mod refusal;
 mod session;
 mod settings;
@@ -66,7 +68,7 @@ mod timeouts;
 mod transactions;
 
 pub use admin::{
-    Binding, DeathCounts, Effective, HostRefusal, HostView, LedShard, MessageCounts, Objects, QueueFigures,
+    Binding, DeathCounts, Effective, HostRefusal, HostView, LedShard, MessageCounts, Objects, QueueChurn, QueueFigures,
     QueueInTopic, QueueTotals, QueueView, ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal,
     TopicView, TransactionCounts, User, UserDeclared, UserPermission, UserRefusal, UserView,
 };
@@ -89,6 +91,7 @@ pub use link::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, re
 #[cfg(feature = "simulation")]
 pub use node::ReplicaState;
 pub use node::{Node, StartError};
+pub use overseer::{Attention, OverseerSettings};
 pub use session::Session;
 pub use settings::Settings;
 pub use shard::ScrubFigures;

@@ -48,6 +48,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+pub(crate) use self::declaring::check_permanence;
 use self::{
     dead_letters::Sources,
     exchanges::{Promised, may_change_exchange},
@@ -72,13 +73,24 @@ const OVERHEAD: usize = 64;
 /// No shard has reported a deleted queue yet when a message is first routed.
 static NONE_GONE: BTreeSet<QueueId> = BTreeSet::new();
 
+/// What a session is opened for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A client's connection.
+    Connection,
+    /// One request of the management API. It does not count against connection limits.
+    Request,
+    /// A request that imports an administrator's definitions, for which no permissions are needed.
+    Import,
+}
+
 /// A client's session on one virtual host.
 pub struct Session {
     node: Arc<Sessions>,
     number: u64,
     host: VirtualHostName,
     access: Access,
-    counted: Counted,
+    counted: Option<Counted>,
     /// The memory budget for clients from this client's address.
     memory: Memory,
     events: Arc<EventSender>,
@@ -104,19 +116,21 @@ impl Session {
         identity: &Identity,
         host: VirtualHostName,
         events: EventSender,
+        purpose: Purpose,
     ) -> Result<Self, Refusal> {
-        let access = Access::open(&node, identity, host.clone())?;
+        let access = Access::open(&node, identity, host.clone(), purpose == Purpose::Import)?;
         let number = node.next_session();
         node.add(number, &access, events.clone());
         let (events, room) = (Arc::new(events), Semaphore::new(ROOM as usize));
-        let publisher = Arc::new(Publisher { virtual_host: host.clone(), events: Arc::downgrade(&events), room });
+        let publisher =
+            Arc::new(Publisher { virtual_host: host.clone(), events: Arc::downgrade(&events), room, reroutes: true });
         // Sessions that publish little do not all begin with the same partition.
         let turn = AtomicU32::new(number as u32);
         let memory = node.local.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
         let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::new(identity.address));
         let session = Self {
-            counted: Counted::new(&node, &identity.user, host.as_str()),
+            counted: (purpose == Purpose::Connection).then(|| Counted::new(&node, &identity.user, host.as_str())),
             node,
             number,
             host,
@@ -283,6 +297,7 @@ impl SessionPort for Session {
     }
 
     async fn declare_queue(&self, queue: QueueDeclaration) -> Result<QueueState, Refusal> {
+        self.node.shards.counters().add(Count::QueuesDeclared, 1);
         self.declare(queue).await
     }
 
@@ -353,11 +368,13 @@ impl SessionPort for Session {
     }
 
     fn open_channel(&self) -> Result<(), Refusal> {
-        self.counted.open_channel()
+        self.counted.as_ref().map_or(Ok(()), Counted::open_channel)
     }
 
     fn close_channel(&self) {
-        self.counted.close_channel();
+        if let Some(counted) = &self.counted {
+            counted.close_channel();
+        }
     }
 
     fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
@@ -391,6 +408,7 @@ impl SessionPort for Session {
         self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
         self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await?;
         permit.forget();
+        self.node.shards.counters().add(Count::Routed, (to.queues.len() + to.delayed.len()) as u64);
         self.last_published_to.store(to.queues.first().map_or(0, |(queue, _)| queue.get()), Ordering::Relaxed);
         Ok(Published::Routed)
     }

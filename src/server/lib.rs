@@ -4,6 +4,7 @@
 //!   Configuration ──> start ──> Node (broker)
 //!                        ├────> links of other nodes
 //!                        ├────> listeners ──> amqp::serve, a task a client
+//!                        ├────> management.rs ──> console (RabbitMQ's management API, and the pages)
 //!                        ├────> management::serve ──> admin.rs (the node as the admin port)
 //!                        └────> management::serve_metrics ──> metrics/ (the node in figures)
 //! ```
@@ -14,6 +15,7 @@
 //! | `certificates.rs` | loads and reloads the broker's TLS certificates |
 //! | `links.rs` | links to other brokers over TLS |
 //! | `listeners.rs` | accepts client connections |
+//! | `management.rs` | wires the management API and the console to the node, and serves them |
 //! | `admission.rs` | the connection limit of all listeners, and the refusal of clients beyond it |
 //! | `wary.rs` | limits a client's socket buffers and reads until it has logged in |
 //! | `descriptors.rs` | the file descriptor limit |
@@ -35,6 +37,7 @@ mod disk;
 mod hanging;
 mod links;
 mod listeners;
+mod management;
 mod memory;
 mod metrics;
 mod start;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{Accepted, Lent};
-use ferrymq_amqp::Settings;
+use ferrymq_amqp::{Settings, Transport};
 use ferrymq_core::Broker;
 use ferrymq_tls::{AcceptError, ClientTlsConfig, Reloaded};
 use rustix::net::sockopt;
@@ -163,6 +163,9 @@ async fn serve<B: Broker>(
 ) {
     let Clients { settings, admission, stop, .. } = clients;
     let Admitted { door, lost } = admitted;
+    // This fails only for a socket that is broken already.
+    let Ok(local) = socket.local_addr() else { return };
+    let transport = Transport { peer: address, local, tls: tls.is_some() };
     let (accepted, socket) = Accepted::new(socket);
     let socket = Wary::new(socket, door.has_logged_in());
     // Hold the permit for as long as the kernel still buffers data for this client.
@@ -176,13 +179,13 @@ async fn serve<B: Broker>(
                     door,
                     socket,
                     |wary| has_gone(wary.lent()),
-                    address,
+                    transport,
                     settings,
                     stop,
                 ))
                 .await
             }
-            Some(tls) => Box::pin(secured(tls, door, socket, address, settings, stop)).await,
+            Some(tls) => Box::pin(secured(tls, door, socket, transport, settings, stop)).await,
         }
         accepted.drain().await;
     };
@@ -195,11 +198,11 @@ async fn secured<B: Broker>(
     tls: Secured,
     door: Door<B>,
     socket: Wary,
-    address: SocketAddr,
+    transport: Transport,
     settings: Arc<Settings>,
     told: watch::Receiver<bool>,
 ) {
-    let listener = &tls.listener;
+    let (listener, address) = (&tls.listener, transport.peer);
     let is_news = |reason: &str| settings.failed_handshakes.is_news(address.ip(), &format!("{listener}: {reason}"));
     let Some(side) = tls.certificate.current() else {
         let reason = tls.certificate.problem().unwrap_or_default();
@@ -217,7 +220,7 @@ async fn secured<B: Broker>(
     drop(side);
     match accepted {
         Ok(socket) => {
-            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket().lent()), address, settings, told)
+            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket().lent()), transport, settings, told)
                 .await;
         }
         Err(error) if !is_news(&error.to_string()) => {}

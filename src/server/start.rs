@@ -26,8 +26,9 @@ use crate::{
     hanging::watch_disk,
     links::{SecureListener, SecureNetwork},
     listeners::{self, Clients, ListenerCounts, Secured},
+    management::{Management, Process},
     memory,
-    metrics::Metrics,
+    metrics::{Metrics, RabbitMetrics},
 };
 
 /// Why a broker did not start.
@@ -76,6 +77,12 @@ pub enum StartError {
     #[error("internalTls.name is '{name}' in the configuration, which is no name of a host")]
     InternalName {
         /// The configured name.
+        name: String,
+    },
+    /// A listener for metrics has a certificate.
+    #[error("listener {name} serves metrics, which have no TLS; remove its tls")]
+    MetricsWithTls {
+        /// The listener's name.
         name: String,
     },
     /// An address is taken, or not this machine's.
@@ -137,6 +144,7 @@ async fn open_and_listen(
     ordinal: u32,
     zone: Option<String>,
 ) -> Result<Running, StartError> {
+    let started = std::time::Instant::now();
     let descriptors = Descriptors::raise();
     let path = configuration.token_file.clone();
     let token = fs::read_to_string(&path).map_err(|source| StartError::TokenFile { path: path.clone(), source })?;
@@ -151,6 +159,9 @@ async fn open_and_listen(
     };
     let mut clients = Vec::new();
     for listener in &configuration.listeners {
+        if listener.protocol == Protocol::Prometheus && listener.tls.is_some() {
+            return Err(StartError::MetricsWithTls { name: listener.name.clone() });
+        }
         let socket = listen(&at(&listener.address), &format!("listener {}", listener.name)).await?;
         clients.push((listener, socket));
     }
@@ -232,23 +243,53 @@ async fn open_and_listen(
         memory_of_transactions: ferrymq_core::Memory::new(node.memory().most() / 2),
         ..ferrymq_amqp::Settings::default()
     });
-    let has_tls = configuration.listeners.iter().any(|listener| listener.tls.is_some());
+    let has_tls = configuration.listeners.iter().any(|it| it.protocol == Protocol::Amqp && it.tls.is_some());
     let admission = Arc::new(Admission::new(admission::places(memory_high_water, has_tls), descriptors));
     let served = Clients { broker: node.clone(), settings: amqp.clone(), admission, stop: stopping.clone() };
-    let (mut addresses, mut counted) = (Vec::new(), Vec::new());
+    let bound: Vec<_> = clients.iter().map(|(listener, socket)| ((*listener).clone(), address(socket))).collect();
+    let addresses = bound.iter().map(|(listener, address)| (listener.name.clone(), *address)).collect();
+    let process = Process {
+        directory: directory.clone(),
+        listeners: bound,
+        certificates: certificates.clone(),
+        descriptors,
+        memory: memory_high_water,
+    };
+    let management = Management::start(&node, &amqp, token.trim(), process);
+    let (mut counted, mut scraped) = (Vec::new(), Vec::new());
     for (listener, socket) in clients {
-        let (name, counts) = (listener.name.clone(), ListenerCounts::of(&listener.name));
-        counted.push(counts.clone());
-        addresses.push((name.clone(), address(&socket)));
-        let tls = certificates.of(listener).map(|certificate| Secured { listener: name, certificate });
+        let certificate = certificates.of(listener);
         match listener.protocol {
-            Protocol::Amqp => tasks.spawn(listeners::amqp(socket, tls, served.clone(), counts)),
-        };
+            Protocol::Amqp => {
+                // Only these listeners have series: dashboards add them up as the connections of clients.
+                let counts = ListenerCounts::of(&listener.name);
+                counted.push(counts.clone());
+                let tls = certificate.map(|certificate| Secured { listener: listener.name.clone(), certificate });
+                tasks.spawn(listeners::amqp(socket, tls, served.clone(), counts));
+            }
+            Protocol::Management => {
+                tasks.spawn(management.serve(socket, certificate, Box::pin(told_to(stopping.clone()))));
+            }
+            Protocol::Prometheus => scraped.push(socket),
+        }
+    }
+    let sources = Metrics {
+        node: node.clone(),
+        cluster: configuration.cluster.clone(),
+        ordinal,
+        started,
+        certificates: certificates.clone(),
+        directory,
+        amqp: amqp.counts.clone(),
+        listeners: counted,
+    };
+    for socket in scraped {
+        let metrics = RabbitMetrics(sources.clone());
+        tasks.spawn(ferrymq_management::serve_metrics(socket, metrics, told_to(stopping.clone())));
     }
     let metrics_address = metrics.as_ref().map(address);
     if let Some(listener) = metrics {
-        let metrics = Metrics { node: node.clone(), directory, amqp: amqp.counts.clone(), listeners: counted };
-        tasks.spawn(ferrymq_management::serve_metrics(listener, metrics, told_to(stopping)));
+        tasks.spawn(ferrymq_management::serve_metrics(listener, sources, told_to(stopping)));
     }
     let _files = certificates.keep_up();
     Ok(Running {

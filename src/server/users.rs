@@ -20,6 +20,7 @@ pub(crate) fn user_of(user: UserDeclaration) -> broker::User {
         password_version: user.password_version,
         permissions: user.permissions.into_iter().map(permission).collect(),
         limits: limits_of(user.restrictions),
+        tags: user.tags,
     }
 }
 
@@ -35,6 +36,7 @@ pub(crate) fn view_of(view: broker::UserView) -> UserView {
         password_version: declared.password_version,
         permissions: declared.permissions.into_iter().map(permission).collect(),
         restrictions: restrictions_of(declared.limits),
+        tags: declared.tags,
     });
     UserView { name: view.name, declared }
 }

@@ -72,6 +72,46 @@ groups:
           summary: "Consumers of {{ $labels.namespace }}/{{ $labels.messagequeue }} do not keep up"
           description: "{{ $value }} messages wait, more than twice as many as an hour ago, for an hour."
           runbook_url: RUNBOOK#a-backlog-that-grows
+      - alert: FerryMQUnconsumed
+        expr: sum by (namespace, messagequeue) (ferrymq_queues_unconsumed) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues of {{ $labels.namespace }}/{{ $labels.messagequeue }} have messages and no consumer"
+          description: "{{ $value }} queues hold messages that nobody consumes."
+          runbook_url: RUNBOOK#queues-without-consumers
+      - alert: FerryMQConsumersStuck
+        expr: sum by (namespace, messagequeue) (ferrymq_queues_stuck) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ $labels.namespace }}/{{ $labels.messagequeue }} are stuck"
+          description: "The consumers of {{ $value }} queues hold all that their prefetch allows, and settle nothing."
+          runbook_url: RUNBOOK#consumers-that-are-stuck
+      - alert: FerryMQDeadLetters
+        expr: sum by (namespace, messagequeue) (increase(ferrymq_messages_died_total{reason=~"rejected|delivery_limit"}[10m])) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ $labels.namespace }}/{{ $labels.messagequeue }} have given up on messages"
+          description: "Messages were rejected or reached their delivery limit. They were dead-lettered, or dropped if their queue has no dead-letter exchange."
+          runbook_url: RUNBOOK#dead-letters
+      - alert: FerryMQLoginsRefused
+        expr: sum by (namespace, messagequeue) (rate(ferrymq_logins_refused_total[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.messagequeue }} refuses many logins"
+          description: "More than one login a second is refused. A client has an old password, or somebody is guessing."
+          runbook_url: RUNBOOK#many-logins-are-refused
+      - alert: FerryMQCertificateEnds
+        expr: min by (namespace, messagequeue, purpose) (ferrymq_certificate_expiry_seconds) - time() < 604800
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.namespace }}/{{ $labels.messagequeue }} expires within a week"
+          description: "The certificate for the {{ $labels.purpose }} has {{ $value | humanizeDuration }} left."
+          runbook_url: RUNBOOK#a-certificate-that-expires-soon
   - name: ferrymq.operator
     rules:
       - alert: FerryMQClusterStalled

@@ -83,4 +83,8 @@ pub struct InternalTls {
 pub enum Protocol {
     /// AMQP 0-9-1.
     Amqp,
+    /// HTTP: RabbitMQ's management API, and the console.
+    Management,
+    /// HTTP: metrics under RabbitMQ's names.
+    Prometheus,
 }

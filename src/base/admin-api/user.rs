@@ -24,6 +24,9 @@ pub struct UserDeclaration {
     /// Its topic permissions and limits. An earlier build passes over them.
     #[serde(default, skip_serializing_if = "Restrictions::is_empty")]
     pub restrictions: Restrictions,
+    /// Its tags, which give access to the management API and the console. An earlier build passes over them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
 }
 
 impl UserDeclaration {
@@ -35,6 +38,7 @@ impl UserDeclaration {
             password_version: self.password_version.clone(),
             permissions: self.permissions.clone(),
             restrictions: self.restrictions.clone(),
+            tags: self.tags.clone(),
         }
     }
 }
@@ -176,4 +180,7 @@ pub struct UserDeclared {
     /// Its topic permissions and limits. An earlier build passes over them.
     #[serde(default, skip_serializing_if = "Restrictions::is_empty")]
     pub restrictions: Restrictions,
+    /// Its tags, which give access to the management API and the console. An earlier build passes over them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
 }

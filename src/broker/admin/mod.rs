@@ -25,10 +25,11 @@ mod virtual_hosts;
 pub use queues::{Effective, QueueView};
 pub(crate) use state::Admin;
 pub use statistics::{
-    DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics,
+    DeathCounts, LedShard, MessageCounts, Objects, QueueChurn, QueueFigures, QueueTotals, ShardCounts, Statistics,
     TransactionCounts,
 };
 pub use topic_list::{TopicList, TopicPage};
 pub use topics::{Binding, QueueInTopic, Topic, TopicLog, TopicRefusal, TopicView};
 pub use users::{User, UserDeclared, UserPermission, UserRefusal, UserView};
+pub(crate) use users::{check_name_and_tags, check_password_length, check_permission};
 pub use virtual_hosts::{HostRefusal, HostView};

@@ -64,6 +64,8 @@ pub struct MessageCounts {
     pub published_bytes: u64,
     /// Those of them that went to no queue.
     pub unroutable: u64,
+    /// Copies that were routed to queues. A message of a transaction counts once.
+    pub routed: u64,
     /// Confirmed to publishers: on disk at a majority of the mirrors.
     pub confirmed: u64,
     /// Delivered to its clients.
@@ -146,6 +148,17 @@ pub struct QueueTotals {
     pub delayed: u64,
     /// Dead letters and delayed messages on their way to other queues.
     pub outbound: u64,
+}
+
+/// How often queues came and went.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueChurn {
+    /// Declarations by a node's clients, except passive ones.
+    pub declared: u64,
+    /// Declarations that created a queue.
+    pub created: u64,
+    /// Queues that were deleted in the shards that it led.
+    pub deleted: u64,
 }
 
 /// A node's statistics per shard and per queue.
@@ -231,6 +244,7 @@ impl Admin {
             published: total(Count::Published),
             published_bytes: total(Count::PublishedBytes),
             unroutable: total(Count::Unroutable),
+            routed: total(Count::Routed),
             confirmed: total(Count::Confirmed),
             delivered: total(Count::Delivered),
             delivered_bytes: total(Count::DeliveredBytes),
@@ -238,6 +252,15 @@ impl Admin {
             acknowledged: total(Count::Acknowledged),
             requeued: total(Count::Requeued),
             discarded: total(Count::Discarded),
+        }
+    }
+
+    pub(crate) fn queue_churn(&self) -> QueueChurn {
+        let total = |what| self.shards.counters().total(what);
+        QueueChurn {
+            declared: total(Count::QueuesDeclared),
+            created: total(Count::QueuesCreated),
+            deleted: total(Count::QueuesDeleted),
         }
     }
 

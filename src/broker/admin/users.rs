@@ -12,6 +12,9 @@ use crate::refusal::refusal_of;
 const MOST_BYTES: usize = 255;
 /// The most virtual hosts that a user may have permissions on.
 const MOST_PERMISSIONS: usize = 64;
+/// The most tags of a user, and the bytes of each.
+const MOST_TAGS: usize = 16;
+const MOST_TAG_BYTES: usize = 64;
 /// A page of the user list ends after this many bytes of permissions. 256 of the largest users would be 50 MB.
 const PART_BYTES: usize = 512 << 10;
 
@@ -32,6 +35,8 @@ pub struct User {
     pub permissions: Vec<UserPermission>,
     /// Its limits and topic permissions.
     pub limits: UserLimits,
+    /// Its tags, for the management API and the console.
+    pub tags: Vec<String>,
 }
 
 /// What a user may do on a virtual host: regular expressions for the names of exchanges and queues; an empty one matches none.
@@ -69,6 +74,8 @@ pub struct UserDeclared {
     pub permissions: Vec<UserPermission>,
     /// Its limits and topic permissions.
     pub limits: UserLimits,
+    /// Its tags, for the management API and the console.
+    pub tags: Vec<String>,
 }
 
 /// Why a user was not declared or removed.
@@ -119,15 +126,18 @@ impl From<Denied> for UserRefusal {
 
 impl Admin {
     pub(crate) async fn declare_user_as(&self, user: User, mut seen: Option<u64>) -> Result<UserView, UserRefusal> {
-        check(&user)?;
-        let (password, limits) = (user.password.clone(), user.limits.clone());
+        check(&user).map_err(|why| UserRefusal::Invalid(format!("user '{}': {why}", user.name)))?;
+        let (password, limits, tags) = (user.password.clone(), user.limits.clone(), user.tags.clone());
         let spec = spec_of(user);
         // A stale local catalogue may match the request although a later declaration has replaced it.
         self.catalogue.catch_up().await?;
-        let (kept, has_limits) = self.catalogue.read(|catalogue| {
-            (catalogue.declared_user(&spec.name).cloned(), *catalogue.user_limits(&spec.name) == limits)
+        let (kept, has_the_rest) = self.catalogue.read(|catalogue| {
+            (
+                catalogue.declared_user(&spec.name).cloned(),
+                *catalogue.user_limits(&spec.name) == limits && catalogue.user_tags(&spec.name) == tags,
+            )
         })?;
-        if kept.as_ref() != Some(&spec) || !has_limits {
+        if kept.as_ref() != Some(&spec) || !has_the_rest {
             let same = kept.is_some_and(|kept| kept.password_version == spec.password_version);
             let password_hash = match same {
                 true => None,
@@ -136,12 +146,12 @@ impl Admin {
                     Some(hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?)
                 }
             };
-            let command = Command::declare_user(spec.clone(), password_hash, limits.clone());
+            let command = Command::declare_user(spec.clone(), password_hash, limits.clone(), tags.clone());
             if let Answer::Denied(why) = self.catalogue.propose_as_seen(command, &mut seen).await? {
                 return Err(why.into());
             }
         }
-        Ok(UserView { name: spec.name.clone(), declared: Some(declared(&spec, &limits)) })
+        Ok(UserView { name: spec.name.clone(), declared: Some(declared(&spec, &limits, &tags)) })
     }
 
     pub(crate) async fn user_views(
@@ -167,7 +177,10 @@ impl Admin {
                 for it in &limits.topic_permissions {
                     bytes += it.virtual_host.len() + it.exchange.len() + it.write.len() + it.read.len();
                 }
-                views.push(UserView { name: name.clone(), declared: spec.map(|spec| declared(spec, limits)) });
+                views.push(UserView {
+                    name: name.clone(),
+                    declared: spec.map(|spec| declared(spec, limits, catalogue.user_tags(name))),
+                });
             }
             (views, false)
         })?;
@@ -209,40 +222,51 @@ impl Admin {
     }
 }
 
-fn check(user: &User) -> Result<(), UserRefusal> {
-    let name = &user.name;
-    let invalid = |why: String| Err(UserRefusal::Invalid(format!("user '{name}': {why}")));
-    if name.is_empty() || name.len() > MOST_BYTES || name.bytes().any(|byte| byte.is_ascii_control()) {
-        return invalid(format!("a name has 1 to {MOST_BYTES} bytes, and no control characters"));
-    }
+fn check(user: &User) -> Result<(), String> {
+    check_name_and_tags(&user.name, &user.tags)?;
     if user.owner_uid.is_empty() || user.password_version.is_empty() {
-        return invalid("its owner and the version of its password are needed".to_owned());
+        return Err("its owner and the version of its password are needed".to_owned());
     }
-    if user.password.is_empty() || user.password.len() > MOST_BYTES {
-        return invalid(format!("a password has 1 to {MOST_BYTES} bytes"));
-    }
+    check_password_length(&user.password)?;
     if user.permissions.len() > MOST_PERMISSIONS {
-        return invalid(format!("at most {MOST_PERMISSIONS} virtual hosts are allowed"));
+        return Err(format!("at most {MOST_PERMISSIONS} virtual hosts are allowed"));
     }
     let mut hosts = BTreeSet::new();
-    for permission in &user.permissions {
-        let host = &permission.virtual_host;
-        if let Err(error) = VirtualHostName::new(host.clone()) {
-            return invalid(format!("virtual host '{host}': {error}"));
-        }
+    for UserPermission { virtual_host: host, configure, write, read } in &user.permissions {
         if !hosts.insert(host) {
-            return invalid(format!("virtual host '{host}' is there twice"));
+            return Err(format!("virtual host '{host}' is there twice"));
         }
-        let expressions =
-            [("configure", &permission.configure), ("write", &permission.write), ("read", &permission.read)];
-        for (what, expression) in expressions {
-            if let Err(error) = Pattern::new(expression) {
-                let shown: String = expression.chars().take(80).collect();
-                return invalid(format!("'{shown}', {what} on '{host}', is no regular expression: {error}"));
-            }
-        }
+        check_permission(host, [configure, write, read])?;
     }
-    user.limits.check(name).or_else(invalid)
+    user.limits.check(&user.name)
+}
+
+pub(crate) fn check_name_and_tags(name: &str, tags: &[String]) -> Result<(), String> {
+    let fits = |text: &str, most| (1..=most).contains(&text.len()) && !text.bytes().any(|it| it.is_ascii_control());
+    if !fits(name, MOST_BYTES) {
+        return Err(format!("a name has 1 to {MOST_BYTES} bytes, and no control characters"));
+    }
+    if tags.len() > MOST_TAGS || !tags.iter().all(|tag| fits(tag, MOST_TAG_BYTES)) {
+        return Err(format!("it may have {MOST_TAGS} tags of 1 to {MOST_TAG_BYTES} bytes, without control characters"));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_password_length(password: &str) -> Result<(), String> {
+    if password.is_empty() || password.len() > MOST_BYTES {
+        return Err(format!("a password has 1 to {MOST_BYTES} bytes"));
+    }
+    Ok(())
+}
+
+/// Checks the name of a virtual host, and the expressions for configure, write and read on it.
+pub(crate) fn check_permission(host: &str, expressions: [&str; 3]) -> Result<(), String> {
+    VirtualHostName::new(host).map_err(|error| format!("virtual host '{host:.255}': {error}"))?;
+    for (what, expression) in ["configure", "write", "read"].into_iter().zip(expressions) {
+        Pattern::new(expression)
+            .map_err(|error| format!("'{expression:.80}', {what} on '{host}', is no regular expression: {error}"))?;
+    }
+    Ok(())
 }
 
 fn spec_of(user: User) -> UserSpec {
@@ -261,7 +285,7 @@ fn spec_of(user: User) -> UserSpec {
     }
 }
 
-fn declared(spec: &UserSpec, limits: &UserLimits) -> UserDeclared {
+fn declared(spec: &UserSpec, limits: &UserLimits, tags: &[String]) -> UserDeclared {
     let permission = |permission: &PermissionRecord| UserPermission {
         virtual_host: permission.virtual_host.clone(),
         configure: permission.configure.clone(),
@@ -274,5 +298,6 @@ fn declared(spec: &UserSpec, limits: &UserLimits) -> UserDeclared {
         password_version: spec.password_version.clone(),
         permissions: spec.permissions.iter().map(permission).collect(),
         limits: limits.clone(),
+        tags: tags.to_vec(),
     }
 }

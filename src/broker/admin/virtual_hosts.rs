@@ -73,7 +73,8 @@ impl Admin {
         })
     }
 
-    /// Carries out a command for virtual hosts or policies. One that changes nothing is not written, so it raises no level.
+    /// Carries out a command for virtual hosts, policies, texts or unowned users. One that changes nothing is not
+    /// written, so it raises no level.
     pub(crate) async fn change_hosts(&self, command: Command, seen: Option<u64>) -> Result<(), HostRefusal> {
         self.catalogue.catch_up().await?;
         // A delayed deletion must not remove a virtual host that was created again meanwhile.

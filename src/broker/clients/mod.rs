@@ -5,6 +5,7 @@
 //! | `sessions.rs` | [`Sessions`]: opens and closes sessions, and notifies them of alarms |
 //! | `cut_off.rs` | closes the sessions of a node that a network partition isolates for long |
 //! | `exclusive.rs` | deletes exclusive queues after their owners have disconnected |
+//! | `imported_hash.rs` | password hashes from RabbitMQ, and from exported definitions |
 //! | `late.rs` | rereads deliveries that were deferred for lack of memory |
 //! | `leaderless.rs` | answers clients while a queue has no leader |
 //! | `left_behind.rs` | detects local replicas that their leaders no longer update, so that log reads go to the leader |
@@ -21,6 +22,7 @@
 
 mod cut_off;
 mod exclusive;
+mod imported_hash;
 mod late;
 mod leaderless;
 mod left_behind;
@@ -37,6 +39,7 @@ mod replies;
 mod sessions;
 
 pub(crate) use exclusive::Way;
+pub(crate) use imported_hash::{RabbitMqHash, check_exported_hash};
 pub(crate) use limits::Counted;
 pub(crate) use log_consumers::{LogConsumers, NewLogConsumer};
 pub(crate) use pacing::Pace;

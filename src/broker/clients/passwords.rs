@@ -24,6 +24,8 @@ use ferrymq_core::{Lately, counted_as};
 use ferrymq_replication::task;
 use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
 
+use super::imported_hash::{RabbitMqHash, argon2_input};
+
 /// Maximum number of concurrent checks or hashes. Each occupies a core for some time, by design.
 const AT_A_TIME: usize = 2;
 /// The delay before a wrong password is answered. It also delays logins from the same address with another password
@@ -217,11 +219,20 @@ impl Passwords {
 
     /// Hashes a password with Argon2id, not more than a few at a time. Takes tens of milliseconds.
     pub(crate) async fn hash(&self, password: String) -> Result<String, HashError> {
+        self.hash_bytes(password.into_bytes()).await
+    }
+
+    /// Returns the stored form of a hash from RabbitMQ, which is as costly to guess at as any other.
+    pub(crate) async fn wrap(&self, imported: RabbitMqHash) -> Result<String, HashError> {
+        Ok(imported.prefix + self.hash_bytes(imported.digest).await?.as_str())
+    }
+
+    async fn hash_bytes(&self, secret: Vec<u8>) -> Result<String, HashError> {
         // Never closed.
         let place = self.places.clone().acquire_owned().await;
         let hashed = task::blocking(move || {
             let _place = place;
-            Argon2::default().hash_password(password.as_bytes()).map(|hash| hash.to_string())
+            Argon2::default().hash_password(&secret).map(|hash| hash.to_string())
         });
         let hashed = hashed.await.map_err(|error| HashError(error.to_string()))?;
         hashed.map_err(|error| HashError(error.to_string()))
@@ -239,8 +250,9 @@ impl Passwords {
 
 /// Whether `password` matches `hash`. Returns an error if the check could not be done.
 fn verify(password: &str, hash: &str) -> Result<bool, password_hash::Error> {
+    let (secret, hash) = argon2_input(password, hash);
     let parsed = PasswordHash::new(hash)?;
-    match Argon2::default().verify_password(password.as_bytes(), &parsed) {
+    match Argon2::default().verify_password(&secret, &parsed) {
         Ok(()) => Ok(true),
         Err(password_hash::Error::PasswordInvalid) => Ok(false),
         Err(error) => Err(error),

@@ -121,7 +121,8 @@ impl ShardClient {
             // If the current routes cannot be learnt, the messages are not confirmed.
             let knows = this.catalogue.catch_up().await.is_ok();
             for Missed { several, gone, message } in missed {
-                let instead = if knows { this.destinations_now(&several, &gone, &message).await } else { None };
+                let reroutes = knows && several.publisher.reroutes;
+                let instead = if reroutes { this.destinations_now(&several, &gone, &message).await } else { None };
                 let waiter = |queue| Waiter::PublishedToOneOf { queue, several: several.clone(), is_first: false };
                 let Some(Destinations { queues, delayed }) = instead else {
                     refuse(gone.into_iter().map(waiter).collect(), this.consumers());
@@ -191,7 +192,8 @@ mod tests {
         catalogue_of(&node).await;
         let (queue, virtual_host) = (form_with_queue(&node, None).id, VirtualHostName::root());
         let message = message_with_alternate(&node);
-        let publisher = Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0) });
+        let publisher =
+            Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0), reroutes: true });
         let several = Several::new(vec![queue], publisher, None, 0, None);
         let found = node.shards.destinations_now(&several, &HashSet::from([queue]), &message).await.unwrap();
         let rest = node.catalogue.read(|catalogue| catalogue.queue("/", "rest").unwrap().id).unwrap();
@@ -217,7 +219,8 @@ mod tests {
             QueueId::new(machine.catalogue.queue("shop", "q").unwrap().id).unwrap()
         };
         let (first, virtual_host) = (declare(), VirtualHostName::new("shop").unwrap());
-        let publisher = Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0) });
+        let publisher =
+            Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0), reroutes: true });
         let (several, gone) = (Several::new(vec![first], publisher, None, 0, None), HashSet::from([first]));
         for (deletion, is_routed) in [
             (Command::DeleteQueue { virtual_host: "shop".into(), name: "q".into(), id: None }, true),

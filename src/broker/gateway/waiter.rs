@@ -28,6 +28,8 @@ pub(crate) struct Publisher {
     pub(crate) events: Weak<EventSender>,
     /// Bytes that the session may still put in flight.
     pub(crate) room: Semaphore,
+    /// A message whose queue was deleted is routed again. Otherwise it is rejected.
+    pub(crate) reroutes: bool,
 }
 
 /// A message that went to several queues, and is confirmed when all of them have it.
@@ -291,7 +293,12 @@ mod tests {
         let (sender, receiver) = events();
         let (virtual_host, sender) = (VirtualHostName::root(), Arc::new(sender));
         (
-            Arc::new(Publisher { virtual_host, events: Arc::downgrade(&sender), room: Semaphore::new(0) }),
+            Arc::new(Publisher {
+                virtual_host,
+                events: Arc::downgrade(&sender),
+                room: Semaphore::new(0),
+                reroutes: true,
+            }),
             sender,
             receiver,
         )

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_catalogue::Catalogue;
 
-use super::{Lifecycle, reconfigure::CatalogueMembers};
+use super::{Lifecycle, linkage::Linkage, reconfigure::CatalogueMembers};
 use crate::{
     archiving::is_only_overdue,
     identity::formed_as,
@@ -309,14 +309,21 @@ impl Lifecycle {
     pub(crate) async fn safe_to_stop(&self) -> SafeToStop {
         let own = self.local.id();
         let (view, linkage) = futures::future::join(self.cluster_view(), self.linkage()).await;
-        let view = match view {
-            Ok(view) => view,
+        match view {
+            Ok(view) => view.safe_to_stop(own, &linkage),
             // In no cluster yet: nobody needs it.
-            Err(_) if own == 0 => return SafeToStop { safe: true, reason: String::new() },
-            Err(reason) => return SafeToStop { safe: false, reason },
-        };
-        for shard in view.shards.iter().filter(|shard| shard.placed_on.contains(&own) || shard.voters.contains(&own)) {
-            if let Some((others, majority)) = shard.lacks_without(own) {
+            Err(_) if own == 0 => SafeToStop { safe: true, reason: String::new() },
+            Err(reason) => SafeToStop { safe: false, reason },
+        }
+    }
+}
+
+impl ClusterView {
+    /// Decides whether every shard keeps its quorum without `node`.
+    pub(crate) fn safe_to_stop(&self, node: u64, linkage: &Linkage) -> SafeToStop {
+        for shard in self.shards.iter().filter(|shard| shard.placed_on.contains(&node) || shard.voters.contains(&node))
+        {
+            if let Some((others, majority)) = shard.lacks_without(node) {
                 let reason = format!(
                     "shard {} would lose its majority: {others} of its other mirrors are in sync, {majority} are needed",
                     shard.id
@@ -325,10 +332,10 @@ impl Lifecycle {
             }
         }
         // Mirrors are in sync with their leader, which may be the only one that reaches them all.
-        for shard in &view.shards {
-            let unlinked = linkage.unlinked_without(own, shard);
+        for shard in &self.shards {
+            let unlinked = linkage.unlinked_without(node, shard);
             if !unlinked.is_empty() {
-                let nodes = view.nodes.iter().filter(|node| unlinked.contains(&node.id));
+                let nodes = self.nodes.iter().filter(|node| unlinked.contains(&node.id));
                 let brokers: Vec<String> = nodes.map(|node| node.ordinal.to_string()).collect();
                 let reason = format!(
                     "shard {} would lose its majority: links between its other mirrors, on brokers {}, are broken or \

@@ -291,7 +291,7 @@ impl Lifecycle {
     }
 
     /// Returns the links of this node and of every peer that reports them.
-    pub(super) async fn linkage(&self) -> Linkage {
+    pub(crate) async fn linkage(&self) -> Linkage {
         let mut questions = Vec::new();
         for (node, _) in self.peers.links.peers() {
             questions.push(async move { self.ask_linked(node).await.map(|answer| (node, answer.linked)) });

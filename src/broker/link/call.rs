@@ -11,6 +11,7 @@ use super::{Account, Activation, ActiveConsumer, Usage};
 use crate::{
     archiving::{BackupStep, ShardBackup},
     gateway::{Deletion, Only},
+    shard::{Scan, Scanned},
 };
 
 /// Maximum number of trailing bytes that an earlier version may omit.
@@ -97,6 +98,10 @@ pub(crate) enum Call {
     /// Asks the receiver to answer once all its commands for `shard` have taken effect, or after a short wait. From
     /// level 9 on.
     Flush { shard: u32 },
+    /// Reads messages from the receiver's replica, and changes nothing. An earlier version refuses this call.
+    Browse(Box<Scan>),
+    /// A request of the monitor, as JSON: `overseer/monitor/wire.rs`. An earlier version refuses this call.
+    Monitor(String),
 }
 
 impl Call {
@@ -108,6 +113,7 @@ impl Call {
                 [queue] => (*shard, queue),
                 _ => return None,
             },
+            Self::Browse(scan) => (scan.shard, scan.queue.get()),
             Self::Attach { shard, attachment } => (*shard, attachment.queue),
             Self::Get { shard, queue, .. }
             | Self::Purge { shard, queue, .. }
@@ -212,6 +218,10 @@ pub(crate) enum Reply {
     Usage(Vec<Usage>),
     /// So many messages would be lost with the shard.
     Remaining(u64),
+    /// What a browse has found, or why the replica cannot be read now.
+    Browsed(Result<Scanned, String>),
+    /// The response to a request of the monitor, as JSON.
+    Monitor(String),
 }
 
 /// The parameters for attaching a consumer.

@@ -11,6 +11,7 @@
 //! | 7 | 0.1.0 | nodes are balanced within each pool of shards first, and then overall: when the level is reached, and from then on |
 //! | 8 | 0.1.0 | if avoidable, no zone holds so many replicas of a shard, or voters of the catalogue, that its loss breaks the quorum; a new queue keeps the nodes with the lowest ordinals |
 //! | 9 | 0.1.0 | queue attributes, dead letters, delays and transactions; headers and alternate exchanges, and bindings between exchanges; policies, virtual hosts, limits and topic permissions |
+//! | 10 | 0.1.0 | user tags; edits of single parts of users and virtual hosts; declared texts and global parameters; password hashes from RabbitMQ; selected messages are withdrawn from queues |
 //!
 //! A broker supports all levels up to its own, which it announces when a link opens. The cluster's level is in the
 //! catalogue, whose leader raises it once every broker is reachable and supports the new level. A level that few
@@ -28,8 +29,8 @@
 use std::sync::atomic::Ordering;
 
 use ferrymq_catalogue::{
-    Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_QUEUE_RULES, LEVEL_OF_REMOVAL,
-    LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
+    Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_MANAGEMENT, LEVEL_OF_POOLS, LEVEL_OF_QUEUE_RULES,
+    LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
 };
 use ferrymq_core::Refusal;
 use ferrymq_replication::{Machine as _, NodeId};
@@ -57,7 +58,11 @@ impl Reached {
     /// Returns how `level` is reached. Add new levels here.
     fn of(level: u32) -> Self {
         match level {
-            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING | LEVEL_OF_QUEUE_RULES => Self::ByCommand,
+            LEVEL_OF_REMOVAL
+            | LEVEL_OF_RESTORING_AGAIN
+            | LEVEL_OF_SKIPPING
+            | LEVEL_OF_QUEUE_RULES
+            | LEVEL_OF_MANAGEMENT => Self::ByCommand,
             LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
             LEVEL_OF_SPREADING => Self::Where(Catalogue::could_be_spread),
             LEVEL_OF_POOLS => Self::Where(Catalogue::has_an_uneven_pool),

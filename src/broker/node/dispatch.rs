@@ -13,6 +13,8 @@ use crate::{
     lifecycle::Remains,
     link::{ANOTHER_TOKEN, BackpressureCause, Call, Hello, Notice, Notification, Receive, Reply, decode, encode},
     metadata::{CATALOGUE_GROUP, CatalogueClient},
+    overseer::answer_peer,
+    shard::browse_here,
     timeouts::{ATTEMPT, PATIENCE, TO_FLUSH},
 };
 
@@ -287,10 +289,15 @@ impl Parts {
                 let _ = timeout(TO_FLUSH, self.shards.until_taken_effect(shard)).await;
                 Reply::Done
             }
+            Call::Browse(scan) => {
+                let translator = self.monitor.get().ok_or("this node is starting")?.settings.translator.clone();
+                Box::pin(browse_here(&self.replicas, *scan, translator)).await
+            }
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),
                 in_reserve: self.local.willingness.is_in_reserve(),
             },
+            Call::Monitor(request) => Reply::Monitor(answer_peer(self, request).await?),
             Call::IsSound => Reply::Sound(self.lifecycle.is_sound()),
             Call::IsCurrent => {
                 Reply::Current(self.catalogue.replica.get().is_some_and(|open| open.currency.is_current()))

@@ -124,7 +124,17 @@ pub(crate) fn session_with_events(node: &Arc<Parts>) -> (Session, EventReceiver)
     node.catalogue.replica.get().unwrap().group.machine().catalogue.records.users.insert("app".into(), user);
     let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
     let (events, told) = events();
-    (Session::open(node.sessions.clone(), &identity, VirtualHostName::root(), events).unwrap(), told)
+    (
+        Session::open(
+            node.sessions.clone(),
+            &identity,
+            VirtualHostName::root(),
+            events,
+            crate::session::Purpose::Connection,
+        )
+        .unwrap(),
+        told,
+    )
 }
 
 /// Gives a node's first session a consumer of a queue, which no leader has heard of.

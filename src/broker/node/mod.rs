@@ -25,4 +25,5 @@ mod virtual_hosts;
 #[cfg(feature = "simulation")]
 pub use inspection::ReplicaState;
 pub(crate) use parts::Parts;
+pub(crate) use ports::check_host;
 pub use start::{Node, StartError};

@@ -1,13 +1,13 @@
 //! Builds the duties of a node, each from those below it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ferrymq_replication::DiskReader;
 
 use crate::{
     admin::Admin, archiving::Backups, clients::Sessions, data::Opened, gateway::ShardClient, lifecycle::Lifecycle,
-    link::Peers, local::LocalNode, metadata::CatalogueClient, settings::Settings, shard::Replicas,
-    transactions::Transactions,
+    link::Peers, local::LocalNode, metadata::CatalogueClient, overseer::MonitorState, settings::Settings,
+    shard::Replicas, transactions::Transactions,
 };
 
 /// The duties of a node, the lowest first. It has no state of its own.
@@ -22,6 +22,8 @@ pub(crate) struct Parts {
     pub(crate) backups: Arc<Backups>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) admin: Arc<Admin>,
+    /// Set by [`Node::overseer`](super::Node::overseer).
+    pub(crate) monitor: OnceLock<Arc<MonitorState>>,
 }
 
 impl Parts {
@@ -37,7 +39,20 @@ impl Parts {
             let backups = Backups::new(&local, &peers, &catalogue, &replicas);
             let lifecycle = Lifecycle::new(&local, &peers, &catalogue, &shards, &replicas, &sessions, &backups);
             let admin = Admin::new(&local, &peers, &catalogue, &shards, &replicas, &sessions, &lifecycle);
-            Self { local, peers, catalogue, shards, replicas, transactions, sessions, backups, lifecycle, admin }
+            let monitor = OnceLock::new();
+            Self {
+                local,
+                peers,
+                catalogue,
+                shards,
+                replicas,
+                transactions,
+                sessions,
+                backups,
+                lifecycle,
+                admin,
+                monitor,
+            }
         })
     }
 }

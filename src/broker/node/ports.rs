@@ -2,17 +2,19 @@
 
 use ferrymq_core::{Broker, EventSender, Identity, Kind, Login, LoginRefused, Refusal, VirtualHostName};
 
-use super::Node;
-use crate::{counters::Count, refusal::unavailable, session::Session};
+use super::{Node, Parts};
+use crate::{
+    counters::Count,
+    refusal::unavailable,
+    session::{Purpose, Session},
+};
 
 impl Broker for Node {
     type Session = Session;
 
     async fn authenticate(&self, login: Login) -> Result<Identity, LoginRefused> {
         let checked = self.parts().sessions.check_password(login).await;
-        if checked.is_err() {
-            self.parts().shards.counters().add(Count::LoginsRefused, 1);
-        }
+        self.parts().shards.counters().add(if checked.is_ok() { Count::Logins } else { Count::LoginsRefused }, 1);
         checked
     }
 
@@ -23,26 +25,32 @@ impl Broker for Node {
         events: EventSender,
     ) -> Result<Session, Refusal> {
         let name = virtual_host.as_str();
-        if self.parts().catalogue.read(|catalogue| catalogue.is_restoring())? {
-            return Err(unavailable("the cluster is being restored; try again when it is ready"));
-        }
-        self.parts().catalogue.know_users().await?;
-        let is_there = || self.parts().catalogue.read(|catalogue| catalogue.records.virtual_hosts.contains_key(name));
-        if !is_there()? {
-            // It may have been added at another node just now.
-            self.parts().catalogue.catch_up_unless_cut_off().await?;
-        }
-        if !is_there()? {
-            return Err(Refusal::NotFound {
-                kind: Kind::VirtualHost,
-                name: name.to_owned(),
-                virtual_host: name.to_owned(),
-            });
-        }
+        check_host(self.parts(), name).await?;
         let sessions = &self.parts().sessions;
-        let open = || Session::open(sessions.clone(), identity, virtual_host.clone(), events);
+        let open = || Session::open(sessions.clone(), identity, virtual_host.clone(), events, Purpose::Connection);
         Box::pin(sessions.within_limits(&identity.user, name, open)).await
     }
+}
+
+/// Checks that sessions can be opened on a virtual host now.
+pub(crate) async fn check_host(parts: &Parts, name: &str) -> Result<(), Refusal> {
+    if parts.catalogue.read(|catalogue| catalogue.is_restoring())? {
+        return Err(unavailable("the cluster is being restored; try again when it is ready"));
+    }
+    parts.catalogue.know_users().await?;
+    let is_there = || parts.catalogue.read(|catalogue| catalogue.records.virtual_hosts.contains_key(name));
+    if !is_there()? {
+        // It may have been added at another node just now.
+        parts.catalogue.catch_up_unless_cut_off().await?;
+    }
+    if !is_there()? {
+        return Err(Refusal::NotFound {
+            kind: Kind::VirtualHost,
+            name: name.to_owned(),
+            virtual_host: name.to_owned(),
+        });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

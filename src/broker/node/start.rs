@@ -162,7 +162,7 @@ impl Node {
         Ok(Self(parts))
     }
 
-    pub(super) fn parts(&self) -> &Arc<Parts> {
+    pub(crate) fn parts(&self) -> &Arc<Parts> {
         &self.0
     }
 
@@ -244,6 +244,12 @@ impl Node {
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.0.admin.statistics()
+    }
+
+    /// Returns how many queues were declared, created and deleted since this node started.
+    #[must_use]
+    pub fn queue_churn(&self) -> crate::QueueChurn {
+        self.0.admin.queue_churn()
     }
 
     /// Lists the shards that this node leads, and up to `most` of their queues whose names start with `prefix`. Call it

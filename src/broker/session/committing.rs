@@ -38,6 +38,7 @@ impl Session {
             match &committed {
                 Ok(Committed { unroutable }) => {
                     publishes.iter().for_each(|(message, _)| self.count_published(message));
+                    counters.add(Count::Routed, publishes.len().saturating_sub(unroutable.len()) as u64);
                     counters.add(Count::Unroutable, unroutable.len() as u64);
                     counters.add(Count::TransactionsCommitted, 1);
                     rejected_from.into_iter().for_each(|source| self.note_source(source));

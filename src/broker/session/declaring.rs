@@ -9,7 +9,9 @@ use futures::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Session;
-use crate::{clients::Way, link::Call, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE};
+use crate::{
+    clients::Way, counters::Count, link::Call, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE,
+};
 
 /// The retry interval while it is unknown whether the owner of an exclusive queue has left.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
@@ -19,9 +21,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 impl Session {
     /// Declares a queue, and generates a name if it has none.
     pub(super) async fn declare(&self, mut queue: QueueDeclaration) -> Result<QueueState, Refusal> {
-        if queue.log.is_some() || queue.attributes.queue_type == Some(QueueType::Quorum) {
-            self.must_be_permanent(&queue)?;
-        }
+        check_permanence(self.host.as_str(), &queue)?;
         // As in RabbitMQ: an exclusive queue ends with its connection, so it may be redeclared as durable or not.
         queue.durable &= !queue.exclusive;
         if queue.name.is_empty() {
@@ -89,6 +89,7 @@ impl Session {
         let command = self.queue_command(queue)?;
         let no_sense = || unavailable("the catalogue gave an answer that makes no sense");
         let Answer::Queue { id, shard, made } = self.change(command).await? else { return Err(no_sense()) };
+        self.node.shards.counters().add(Count::QueuesCreated, made.into());
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
         let place = QueueLocation { virtual_host, name: name.to_string(), shard, id };
         // Even if the queue existed: a command whose answer was lost is resent, and finds the queue that it created.
@@ -159,13 +160,16 @@ impl Session {
         let owner = self.owner();
         self.node.catalogue.read(|catalogue| catalogue.queue_command(self.host.as_str(), queue, owner))
     }
+}
 
-    /// Refuses a stream or a quorum queue that is transient, exclusive or auto-delete.
-    fn must_be_permanent(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {
-        let faults =
-            [("non-durable", !queue.durable), ("exclusive-owner", queue.exclusive), ("auto-delete", queue.auto_delete)];
-        let Some((property, _)) = faults.into_iter().find(|(_, fault)| *fault) else { return Ok(()) };
-        let reason = format!("invalid property '{property}' for queue '{}' in vhost '{}'", queue.name, self.host);
-        Err(Refusal::Precondition { reason })
+/// Refuses a stream or a quorum queue that is transient, exclusive or auto-delete.
+pub(crate) fn check_permanence(host: &str, queue: &QueueDeclaration) -> Result<(), Refusal> {
+    if queue.log.is_none() && queue.attributes.queue_type != Some(QueueType::Quorum) {
+        return Ok(());
     }
+    let faults =
+        [("non-durable", !queue.durable), ("exclusive-owner", queue.exclusive), ("auto-delete", queue.auto_delete)];
+    let Some((property, _)) = faults.into_iter().find(|(_, fault)| *fault) else { return Ok(()) };
+    let reason = format!("invalid property '{property}' for queue '{}' in vhost '{host}'", queue.name);
+    Err(Refusal::Precondition { reason })
 }

@@ -21,7 +21,7 @@ pub(crate) enum Action {
     Cancel { to: ConsumerKey },
     /// Look for outbound messages that are to be routed or sent.
     Forward { shard: u32 },
-    /// Count messages for the metrics. Only leaders do, so each counts once in the cluster.
+    /// Count messages or queues for the metrics. Only leaders do, so each counts once in the cluster.
     Count { what: Count, messages: u64 },
     /// Tell a consumer's node that it is the single active one.
     Activate { to: ConsumerKey, activation: Activation },

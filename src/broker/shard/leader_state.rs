@@ -232,6 +232,7 @@ impl LeaderState {
                 Effect::Deleted { queue } => {
                     self.unread.remove(queue);
                     self.rules.deleted(queue);
+                    act(Action::Count { what: crate::counters::Count::QueuesDeleted, messages: 1 });
                     for key in self.dispatchers.remove(&queue).iter().flat_map(Dispatcher::keys) {
                         act(Action::Cancel { to: key });
                     }

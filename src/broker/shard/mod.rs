@@ -6,6 +6,7 @@
 //! | `state.rs` | [`ShardState`]: the replicated state machine, and the dispatchers while this replica leads |
 //! | `state/resync.rs` | resync: nodes report their unsettled deliveries to the leader |
 //! | `state/get.rs` | takes single messages for `basic.get` |
+//! | `state/meter.rs` | the leader measures its queues: depths, rates, and since when they are unattended |
 //! | `state/renewal.rs` | decides whether a redeclared auto-delete queue is kept |
 //! | `leader_state.rs`, `entry_cache.rs` | the leader's unreplicated state; its cache of log entries |
 //! | `rules.rs`, `state/rules.rs` | the leader enforces message TTL, length limits, single active consumer and queue expiry |
@@ -20,6 +21,7 @@
 //! | `replica.rs` | [`Replica`]: joins group, state and batcher, and handles leader changes |
 //! | `action.rs` | the actions that a leader decides on, and the one place that executes them |
 //! | `auto_delete.rs` | keeps an auto-delete queue that is redeclared after its last consumer was lost |
+//! | `browsing.rs`, `search.rs` | a replica reads and searches messages without delivering them |
 //! | `compaction.rs` | compacts the logs of all replicas, and their journal |
 //! | `consuming.rs` | the leader attaches consumers, answers gets, and requeues the deliveries of lost nodes |
 //! | `deletion.rs` | the leader deletes a queue |
@@ -34,6 +36,7 @@
 mod action;
 mod auto_delete;
 mod batcher;
+mod browsing;
 mod compaction;
 mod configuring;
 mod consuming;
@@ -54,11 +57,13 @@ mod replica;
 mod replicas;
 mod reports;
 mod rules;
+mod search;
 mod state;
 mod timers;
 mod unread;
 
 pub(crate) use batcher::Batcher;
+pub(crate) use browsing::{FoundMessage, Scan, ScanMode, Scanned, browse_here};
 pub(crate) use compaction::beside;
 pub(crate) use log_requests::{DISTANCE, WAIT};
 pub(crate) use logs::{LogBatch, LogRead};
@@ -66,4 +71,4 @@ pub(crate) use reconcile::InFlight;
 pub(crate) use replica::Replica;
 pub(crate) use replicas::Replicas;
 pub use replicas::ScrubFigures;
-pub(crate) use state::{Closing, Lost, Renewal, ShardState, Taken, UnsettledMessages};
+pub(crate) use state::{Closing, Lost, Reading, Renewal, ShardState, Taken, UnsettledMessages};

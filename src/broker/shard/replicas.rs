@@ -7,7 +7,7 @@ use std::{
 
 use ferrymq_replication::DiskReader;
 
-use super::{Replica, deletion::FLUSHES_AT_ONCE, forwarding::Forwarding, log_answers::LogAnswers};
+use super::{Replica, browsing::Browser, deletion::FLUSHES_AT_ONCE, forwarding::Forwarding, log_answers::LogAnswers};
 use crate::{gateway::ShardClient, link::Peers, local::LocalNode, metadata::CatalogueClient};
 
 /// The replicas of shards on this node, and what it does for those that it leads.
@@ -23,6 +23,7 @@ pub(crate) struct Replicas {
     /// Bounds the deletions that wait for other nodes: their calls must not take all requests of a link.
     pub(super) flushes: tokio::sync::Semaphore,
     pub(crate) reader: DiskReader,
+    pub(super) browser: Browser,
     pub(super) log_answers: LogAnswers,
     scrubbed: Mutex<ScrubFigures>,
 }
@@ -58,6 +59,7 @@ impl Replicas {
             forwarding: Forwarding::new(),
             flushes: tokio::sync::Semaphore::new(FLUSHES_AT_ONCE),
             reader,
+            browser: Browser::default(),
             log_answers: LogAnswers::default(),
             scrubbed: Mutex::default(),
         })

@@ -1,6 +1,7 @@
 //! The replicated state machine of a shard, and the dispatchers while this replica leads.
 
 mod get;
+mod meter;
 mod renewal;
 mod resync;
 mod rules;
@@ -31,7 +32,7 @@ use crate::{
     link::{Attachment, QueueCounts},
 };
 
-pub(crate) use self::{get::Taken, renewal::Renewal};
+pub(crate) use self::{get::Taken, meter::Reading, renewal::Renewal};
 
 /// Deliveries, each with its encoded message.
 pub(crate) type UnsettledMessages = Vec<(Unsettled, Bytes)>;
@@ -86,6 +87,8 @@ pub(crate) struct ShardState {
     /// The last command's entry. It is behind after a snapshot was loaded, until the next command.
     pub(super) applied: u64,
     lead: Option<LeaderState>,
+    /// Empty unless this replica leads.
+    meter: meter::Meter,
     logs: Logs,
     act: Box<Act>,
     time: AgreedTime,
@@ -98,6 +101,7 @@ impl ShardState {
             machine: ShardMachine::new(pages),
             applied: 0,
             lead: None,
+            meter: meter::Meter::default(),
             logs: Logs::default(),
             time: Arc::new(|| None),
             act,
@@ -124,11 +128,13 @@ impl ShardState {
     /// Makes this replica the leader. The nodes in `awaited` must resync first.
     pub(crate) fn lead(&mut self, term: u64, awaited: BTreeSet<NodeId>) {
         self.lead = Some(LeaderState::new(term, awaited, self.time.clone()));
+        self.meter = meter::Meter::default();
     }
 
     /// Drops the leader state.
     pub(crate) fn follow(&mut self) {
         self.lead = None;
+        self.meter = meter::Meter::default();
     }
 
     /// Stops the deliveries of the leader of `term` until it resumes. Consumers stay attached and keep their unsettled
@@ -472,6 +478,7 @@ impl Machine for ShardState {
         self.logs.follow(at.index, &command, &effects, &self.machine);
         if let Some(lead) = &mut self.lead {
             follow_outbound(self.shard, &effects, &*self.act);
+            self.meter.follow(&effects.happened, lead);
             lead.bodies.forget(&effects.freed);
             if self.machine.needs(at.index) {
                 // An earlier leader's entry may have come over a link.

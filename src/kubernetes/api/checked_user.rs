@@ -17,6 +17,8 @@ pub(crate) const MOST_CHARACTERS: usize = 1024;
 const MOST_BYTES: usize = 256 << 10;
 /// The same of all that a user has: the operator compiles them whenever it looks at the user, and looks at nobody else then.
 const MOST_BYTES_OF_ALL: usize = 4 << 20;
+/// The tags that a user may have, sorted.
+const TAGS: [&str; 4] = ["administrator", "management", "monitoring", "policymaker"];
 
 /// A `User` whose every field was checked. Made by [`CheckedUser::check`] only.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub struct CheckedUser {
     pub permissions: Vec<PermissionSpec>,
     /// Its topic permissions and limits.
     pub restrictions: Restrictions,
+    /// Its tags, sorted and without duplicates.
+    pub tags: Vec<String>,
     /// What becomes of it when the resource goes.
     pub deletion_policy: UserDeletionPolicy,
 }
@@ -67,6 +71,7 @@ impl CheckedUser {
         check_secret(spec, &mut problems);
         check_permissions(spec, &mut problems);
         let restrictions = restrictions::check(spec, &mut problems);
+        let tags = check_tags(spec, &mut problems);
         InvalidResource::unless_empty(problems)?;
         Ok(Self {
             resource: resource.name_any(),
@@ -78,6 +83,7 @@ impl CheckedUser {
             password: spec.password_secret.clone(),
             permissions: spec.permissions.clone(),
             restrictions,
+            tags,
             deletion_policy: spec.deletion_policy,
         })
     }
@@ -87,6 +93,15 @@ impl CheckedUser {
     pub fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.resource)
     }
+}
+
+fn check_tags(spec: &UserSpec, problems: &mut Vec<Problem>) -> Vec<String> {
+    for (index, tag) in spec.tags.iter().enumerate() {
+        if !TAGS.contains(&tag.as_str()) {
+            problems.push(Problem::new(format!("spec.tags[{index}]"), sentence::USER_TAG));
+        }
+    }
+    TAGS.into_iter().map(str::to_owned).filter(|tag| spec.tags.contains(tag)).collect()
 }
 
 fn check_secret(spec: &UserSpec, problems: &mut Vec<Problem>) {
@@ -210,6 +225,7 @@ mod tests {
                 "spec.passwordSecret.usernameKey: there is no such field",
             ),
             ("{cluster: orders, name: \"a\\tb\"}", sentence::USER_NAME),
+            ("{cluster: orders, tags: [admin]}", sentence::USER_TAG),
             ("{cluster: others}", "there is no MessageQueue others in this file; it has orders"),
         ] {
             let error = user(spec).unwrap_err();

@@ -113,10 +113,13 @@ impl Cluster {
             .map(|size| check_size("spec.config.memoryHighWater", size, 16 << 20, sentence::MEMORY, &mut problems));
         let tls = spec.tls.as_ref().and_then(|tls| tls::check(tls, &mut problems));
         let with_tls = spec.tls.as_ref().is_some_and(|tls| tls.mode != TlsMode::Disabled);
-        let listeners = match &spec.listeners {
+        let mut listeners = match &spec.listeners {
             Some(listeners) => listener::check(listeners, with_tls, &mut problems),
             None => listener::usual(with_tls),
         };
+        if let Some(policy) = &spec.network_policy {
+            listener::restrict_metrics(&mut listeners, &policy.metrics_from);
+        }
         let made = |tls: &ClusterTls| !matches!(tls.source, CertificateSource::Secret(_));
         if tls.as_ref().is_some_and(|tls| made(tls) && !tls.cluster_names && tls.names.is_empty()) {
             let mut exposed = listeners.iter().filter(|listener| listener.tls).filter_map(|it| it.exposure.as_ref());
@@ -320,5 +323,20 @@ mod tests {
     fn no_listener_has_the_port_that_the_network_policy_opens_for_a_mesh() {
         let spec = r#"{"storage": {"size": "1Gi"}, "listeners": [{"name": "mq", "protocol": "amqp", "port": 15008}]}"#;
         assert_eq!(fields(check(spec)), ["spec.listeners[0].port"]);
+    }
+
+    #[test]
+    fn one_listener_speaks_amqp_and_none_serves_metrics_over_tls() {
+        let spec = r#"{"storage": {"size": "1Gi"}, "tls": {},
+            "listeners": [{"name": "p", "protocol": "prometheus", "port": 15692, "tls": true}]}"#;
+        assert_eq!(fields(check(spec)), ["spec.listeners", "spec.listeners[0].tls"]);
+    }
+
+    #[test]
+    fn a_prometheus_listener_is_as_closed_as_the_metrics_port() {
+        let spec = r#"{"storage": {"size": "1Gi"}, "networkPolicy": {"metricsFrom": [{"podSelector": {}}]}, "listeners": [
+            {"name": "a", "protocol": "amqp", "port": 5672}, {"name": "p", "protocol": "prometheus", "port": 15692}]}"#;
+        let peers: Vec<_> = check(spec).unwrap().listeners.iter().map(|listener| listener.from.len()).collect();
+        assert_eq!(peers, [0, 1]);
     }
 }

@@ -61,6 +61,7 @@ impl CheckedUser {
             password_version: password_version.to_owned(),
             permissions: self.permissions.iter().map(permission).collect(),
             restrictions: self.restrictions.clone(),
+            tags: self.tags.clone(),
         }
     }
 }

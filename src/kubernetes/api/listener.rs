@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ferrymq_admin_api::Protocol;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -36,7 +37,8 @@ pub struct ListenerSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<ExposeSpec>,
 
-    /// Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody.
+    /// Who may connect, as in the `from` of a NetworkPolicy: pods, namespaces, blocks of addresses. Default: everybody;
+    /// for the protocol `prometheus`, those of `networkPolicy.metricsFrom`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub from: Vec<NetworkPolicyPeer>,
@@ -48,14 +50,30 @@ pub struct ListenerSpec {
 pub enum ListenerProtocol {
     /// AMQP 0-9-1.
     Amqp,
+    /// RabbitMQ's management API and the console, over HTTP. Tools expect port 15672, or 15671 with TLS.
+    Management,
+    /// Metrics under RabbitMQ's names, over HTTP without TLS. Tools expect port 15692.
+    Prometheus,
 }
 
 impl ListenerProtocol {
-    /// Its name, as in URLs and as `appProtocol` of a Service.
+    /// Its name, as in the spec.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Amqp => "amqp",
+            Self::Management => "management",
+            Self::Prometheus => "prometheus",
+        }
+    }
+}
+
+impl From<ListenerProtocol> for Protocol {
+    fn from(protocol: ListenerProtocol) -> Self {
+        match protocol {
+            ListenerProtocol::Amqp => Self::Amqp,
+            ListenerProtocol::Management => Self::Management,
+            ListenerProtocol::Prometheus => Self::Prometheus,
         }
     }
 }
@@ -85,6 +103,19 @@ impl ListenerPort {
         match (self.protocol, self.tls) {
             (ListenerProtocol::Amqp, false) => "amqp",
             (ListenerProtocol::Amqp, true) => "amqps",
+            (ListenerProtocol::Management | ListenerProtocol::Prometheus, false) => "http",
+            (ListenerProtocol::Management | ListenerProtocol::Prometheus, true) => "https",
+        }
+    }
+
+    /// Sets protocol and TLS from a [`scheme`](Self::scheme). The scheme does not tell the HTTP protocols apart, so a
+    /// listener that has one of them keeps it.
+    pub fn set_scheme(&mut self, scheme: &str) {
+        self.tls = matches!(scheme, "amqps" | "https");
+        if !matches!(scheme, "http" | "https") {
+            self.protocol = ListenerProtocol::Amqp;
+        } else if self.protocol == ListenerProtocol::Amqp {
+            self.protocol = ListenerProtocol::Management;
         }
     }
 }
@@ -107,7 +138,8 @@ pub(crate) fn usual(with_tls: bool) -> Vec<ListenerPort> {
 pub(crate) fn check(specs: &[ListenerSpec], with_tls: bool, problems: &mut Vec<Problem>) -> Vec<ListenerPort> {
     match specs.len() {
         0 => problems.push(Problem::new("spec.listeners", sentence::LISTENERS_EMPTY)),
-        1..=16 => {}
+        1..=16 if specs.iter().any(|listener| listener.protocol == ListenerProtocol::Amqp) => {}
+        1..=16 => problems.push(Problem::new("spec.listeners", sentence::LISTENERS_WITHOUT_AMQP)),
         _ => problems.push(Problem::new("spec.listeners", sentence::LISTENERS_TOO_MANY)),
     }
     let mut names = BTreeSet::new();
@@ -122,6 +154,9 @@ pub(crate) fn check(specs: &[ListenerSpec], with_tls: bool, problems: &mut Vec<P
         };
         if listener.tls && !with_tls {
             wrong("tls", sentence::TLS_LISTENER_WITHOUT_TLS);
+        }
+        if listener.tls && listener.protocol == ListenerProtocol::Prometheus {
+            wrong("tls", sentence::PROMETHEUS_WITH_TLS);
         }
         if !is_port_name(&listener.name) {
             wrong("name", sentence::LISTENER_NAME);
@@ -153,6 +188,15 @@ pub(crate) fn check(specs: &[ListenerSpec], with_tls: bool, problems: &mut Vec<P
         });
     }
     listeners
+}
+
+/// Applies `metricsFrom` to the Prometheus listeners that name no peers, so that they do not open what it has closed.
+pub(crate) fn restrict_metrics(listeners: &mut [ListenerPort], metrics_from: &[NetworkPolicyPeer]) {
+    for listener in listeners {
+        if listener.protocol == ListenerProtocol::Prometheus && listener.from.is_empty() {
+            listener.from = metrics_from.to_vec();
+        }
+    }
 }
 
 /// A name that Kubernetes takes for a port, and that is not one of the broker's own.

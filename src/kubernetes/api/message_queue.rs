@@ -97,11 +97,14 @@ pub struct MessageQueueSpec {
     pub resources: Option<ResourceRequirements>,
 
     /// The ports for clients. Default: AMQP 0-9-1 at port 5672; where `tls` is set, over TLS at port 5671 as well.
+    /// A list replaces these defaults. The management API and the console are served only if it names a listener for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16))]
     #[x_kube(
         merge_strategy = ListMerge::Map(vec!["name".to_owned()]),
-        validation = Rule::new("self.all(l, self.exists_one(m, m.port == l.port))").message(sentence::LISTENER_PORTS_UNIQUE)
+        validation = Rule::new("self.all(l, self.exists_one(m, m.port == l.port))").message(sentence::LISTENER_PORTS_UNIQUE),
+        validation = Rule::new("self.exists(l, l.protocol == 'amqp')").message(sentence::LISTENERS_WITHOUT_AMQP),
+        validation = Rule::new("!self.exists(l, l.protocol == 'prometheus' && has(l.tls) && l.tls)").message(sentence::PROMETHEUS_WITH_TLS)
     )]
     pub listeners: Option<Vec<ListenerSpec>>,
 

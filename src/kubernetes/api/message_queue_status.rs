@@ -241,7 +241,7 @@ pub struct ShardSummary {
 pub struct Endpoint {
     /// The listener.
     pub name: String,
-    /// What is spoken there.
+    /// What is spoken there: `amqp`, `amqps`, `http` or `https`.
     pub protocol: String,
     /// Host and port, within the Kubernetes cluster.
     pub address: String,

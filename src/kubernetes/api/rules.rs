@@ -115,6 +115,15 @@ fn a_cluster_that_cannot_be_is_refused_with_a_sentence() {
             "{storage: {size: 1Gi}, tls: {}, listeners: [{name: s, protocol: amqp, port: 5671}]}",
             sentence::TLS_WITHOUT_LISTENER,
         ),
+        (
+            "{storage: {size: 1Gi}, listeners: [{name: m, protocol: management, port: 15672}]}",
+            sentence::LISTENERS_WITHOUT_AMQP,
+        ),
+        (
+            "{storage: {size: 1Gi}, tls: {}, listeners: [{name: a, protocol: amqp, port: 5672}, \
+             {name: p, protocol: prometheus, port: 15692, tls: true}]}",
+            sentence::PROMETHEUS_WITH_TLS,
+        ),
         ("{storage: {size: 1Gi}, tls: {mode: Secret}}", sentence::TLS_SECRET_NAME),
         ("{storage: {size: 1Gi}, tls: {secretName: mine}}", sentence::TLS_SECRET_NAME),
         ("{storage: {size: 1Gi}, tls: {mode: CertManager}}", sentence::TLS_ISSUER),
@@ -289,11 +298,13 @@ fn a_topic_that_cannot_be_is_refused_with_a_sentence() {
 #[test]
 fn a_user_that_cannot_be_is_refused_with_a_sentence() {
     assert_eq!(user("{cluster: orders}"), Vec::<String>::new());
+    assert_eq!(user("{cluster: orders, tags: [monitoring, policymaker]}"), Vec::<String>::new());
     let all = "{cluster: orders, name: \"büro 1\", passwordSecret: {name: s, passwordKey: pass}, deletionPolicy: Retain, \
                permissions: [{configure: '', write: '^orders\\.', read: .*}, {virtualHost: shop, read: '^(?!a)'}]}";
     assert_eq!(user(all), Vec::<String>::new());
     for (spec, sentence) in [
         ("{cluster: ''}", sentence::USER_CLUSTER),
+        ("{cluster: orders, tags: [monitoring, admin]}", sentence::USER_TAG),
         ("{cluster: orders, name: ''}", sentence::USER_NAME),
         ("{cluster: orders, name: \"a\\tb\"}", sentence::USER_NAME),
         ("{cluster: orders, passwordSecret: {name: ''}}", sentence::PASSWORD_SECRET),

@@ -30,6 +30,13 @@ pub(crate) const LISTENER_NAMES_UNIQUE: &str = "two listeners have the same name
 
 pub(crate) const LISTENERS_EMPTY: &str = "at least one listener is needed; leave listeners out for the usual ones";
 
+pub(crate) const LISTENERS_WITHOUT_AMQP: &str = "no listener has the protocol amqp, and a list of listeners replaces the usual ones; add one with name amqp, protocol amqp and port 5672";
+
+pub(crate) const PROMETHEUS_WITH_TLS: &str =
+    "a listener with the protocol prometheus cannot have tls: true; take that out, and say in its from who may connect";
+
+pub(crate) const USER_TAG: &str = "a tag must be management, policymaker, monitoring or administrator";
+
 pub(crate) const LISTENERS_TOO_MANY: &str = "at most 16 listeners are possible";
 
 pub(crate) const PEERS_TOO_MANY: &str = "from has at most 32 peers; use selectors that hold for more";

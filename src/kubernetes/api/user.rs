@@ -75,6 +75,13 @@ pub struct UserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<UserLimits>,
 
+    /// What it may do in the management API and the console: `management`, `policymaker`, `monitoring`, `administrator`.
+    /// Default: it cannot use them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 63)))]
+    #[x_kube(validation = Rule::new("self.all(t, t in ['management', 'policymaker', 'monitoring', 'administrator'])").message(sentence::USER_TAG))]
+    pub tags: Vec<String>,
+
     /// What becomes of the user when this resource is deleted.
     #[serde(default)]
     pub deletion_policy: UserDeletionPolicy,

@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_core::{ByteString, ConsumerId, Delivery, Event, QueueName, Share, is_mostly_empty};
+use ferrymq_overseer::ConsumerRegistration;
 
 use crate::{
     body::Body,
@@ -17,6 +18,7 @@ use crate::{
     counts::OpenChannel,
     held::UnsettledDeliveries,
     keeping::Keeping,
+    listed::{self, Listed},
     replies::ReplyConsumer,
     slots::Slots,
     transaction::OpenTransaction,
@@ -48,6 +50,7 @@ pub(crate) struct Consumer {
     pub(crate) timeout: Option<Duration>,
     /// When the consumer is removed, its deliveries that the client has not read yet keep this alive.
     pub(crate) room: Arc<Room>,
+    pub(crate) registration: ConsumerRegistration,
 }
 
 /// The memory reserved for a consumer.
@@ -117,8 +120,9 @@ pub(crate) struct Channel {
     /// The client closed the channel or disconnected while a request is pending. From then on deliveries are held back,
     /// and finally requeued: the client would discard them, and `no_ack` ones would be lost.
     pub(crate) is_abandoned: bool,
+    pub(crate) listed: Listed,
     /// Counts it while it is open.
-    pub(crate) _counted: Option<OpenChannel>,
+    pub(crate) counted: Option<OpenChannel>,
     /// The reservation for the channel's fixed overhead. The first few channels need none.
     pub(crate) _memory: Option<Share>,
 }
@@ -216,6 +220,8 @@ pub(crate) struct Channels {
     /// The channels with messages whose properties are not charged to the budget. These messages may be complete by
     /// now.
     uncounted: Vec<u16>,
+    /// The channels that may have changed since [`Self::report`].
+    touched: Vec<u16>,
 }
 
 impl Channels {
@@ -228,11 +234,28 @@ impl Channels {
         self.slots.state(number)
     }
 
+    /// Returns an open channel, and includes it in the next report.
     pub(crate) fn get(&mut self, number: u16) -> Option<&mut Channel> {
         match &mut self.slots.get_mut(number)?.state {
-            ChannelState::Open(channel) => Some(channel),
+            ChannelState::Open(channel) => {
+                if channel.listed.touch() {
+                    self.touched.push(number);
+                }
+                Some(channel)
+            }
             ChannelState::Free | ChannelState::Closing => None,
         }
+    }
+
+    /// Updates the register. Idle channels cost nothing here, and a connection may have thousands.
+    pub(crate) fn report(&mut self) {
+        for number in self.touched.drain(..) {
+            if let Some(ChannelState::Open(channel)) = self.slots.get_mut(number).map(|slot| &mut slot.state) {
+                listed::report(channel);
+            }
+        }
+        // Open channels never need more, so a steady connection does not allocate again.
+        self.touched.shrink_to(4 * self.count);
     }
 
     /// Returns the content of the channel's incomplete message, once its header has arrived.

@@ -50,6 +50,11 @@ impl Confirms {
         self.count
     }
 
+    /// Returns the number of confirms that have not been sent yet.
+    pub(crate) fn waiting(&self) -> usize {
+        self.states.len()
+    }
+
     /// Whether any confirm has not been sent yet.
     pub(crate) fn is_waiting(&self) -> bool {
         !self.states.is_empty()

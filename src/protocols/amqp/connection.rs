@@ -428,6 +428,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             }
             self.report_confirms();
             self.settle_now();
+            // This comes first, so that the register is never behind what the client has been told.
+            self.channels.report();
+            self.peer.counted.flush();
             if self.wire.write_or_discard(cx) {
                 self.channels.open().for_each(|channel| channel.is_abandoned = true);
             }
@@ -437,6 +440,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             }
         }
         self.forget_written();
+        self.peer.registration.report(self.wire.received, self.wire.sent(), self.alarm.told);
+        self.timeouts.clock.advance(self.wire.last_written);
         if let Some(shutdown) = &mut self.shutdown
             && shutdown.as_mut().poll(cx).is_ready()
         {

@@ -85,12 +85,17 @@ pub(crate) fn queue_name(name: ByteString) -> Result<QueueName, InvalidName> {
 ///
 /// The error text that the broker would refuse it with.
 pub fn check_publish(routing_key: &str, properties: Bytes, body_bytes: u64, user: &str) -> Result<(), String> {
-    let mut frame = BytesMut::new();
-    codec::put_content_header(&mut frame, 1, body_bytes, &properties);
-    codec::peek_frame(&frame, FRAME_MAX).map_err(|error| error.to_string())?;
-    body_size(body_bytes, MAX_MESSAGE_BYTES).map_err(|refused| refused.sentence)?;
+    check_sizes(&properties, body_bytes)?;
     let publish = BasicPublish { routing_key: routing_key.into(), ..BasicPublish::default() };
     message(publish, properties, Bytes::new(), user, None).map(drop).map_err(|refused| refused.sentence)
+}
+
+/// Checks the sizes of a message that did not arrive in frames.
+pub(crate) fn check_sizes(properties: &[u8], body_bytes: u64) -> Result<(), String> {
+    let mut frame = BytesMut::new();
+    codec::put_content_header(&mut frame, 1, body_bytes, properties);
+    codec::peek_frame(&frame, FRAME_MAX).map_err(|error| error.to_string())?;
+    body_size(body_bytes, MAX_MESSAGE_BYTES).map(drop).map_err(|refused| refused.sentence)
 }
 
 /// Returns the body size that a content header announces, or an error if it exceeds `most`.

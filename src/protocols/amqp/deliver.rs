@@ -10,6 +10,7 @@ use crate::{
     codec::{BASIC_CLASS, BasicAck, BasicCancel, BasicNack, FrameKind, Writer, begin_frame, end_frame},
     connection::Connection,
     convert,
+    counts::MessageCounter,
     fault::{Exception, Stop},
     output::Output,
     unsettled::Sent,
@@ -115,11 +116,16 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             &delivery.message,
         );
         let no_ack = consumer.no_ack;
+        let counter = if no_ack { MessageCounter::ConsumeAutoAck } else { MessageCounter::ConsumeManualAck };
+        self.peer.counted.add(counter, 1);
         if !no_ack {
-            let since = self.timeouts.start();
-            channel.unsettled.push(Sent { delivery_tag, id: delivery.id, consumer: Some(id), position, since });
+            let (since, at) = (self.timeouts.start(), self.timeouts.clock.seconds);
+            channel.unsettled.push(Sent { delivery_tag, id: delivery.id, consumer: Some(id), position, since, at });
         }
         let offset = delivery.id.reader.map(|_| delivery.id.message);
+        if let Some(offset) = offset {
+            consumer.registration.report(offset);
+        }
         self.put_content(number, &delivery.message, offset);
         if offset.is_some() {
             self.unread.end_of_logs = self.wire.position();
@@ -148,6 +154,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             // Sequences up to `before` belong to a closed channel that had this number.
             if let Some(own) = sequence.checked_sub(before) {
                 confirms.decide(own, confirmation);
+                self.peer.counted.add(MessageCounter::Confirmed, usize::from(confirmation == Confirmation::Stored));
             }
         }
         self.has_news(number);

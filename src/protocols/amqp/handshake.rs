@@ -10,25 +10,32 @@ use bytes::{Buf, Bytes};
 use ferrymq_core::{
     Broker, Credentials, EventReceiver, Identity, Kind, Login, LoginRefused, Refusal, VirtualHostName, events,
 };
+use ferrymq_overseer::ConnectionDetails;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Semaphore, watch},
 };
 
 use crate::{
-    Settings,
+    Settings, Transport,
     codec::{
         ConnectionOpenOk, ConnectionStart, ConnectionStartOk, ConnectionTune, ConnectionTuneOk, FrameKind,
         MINIMUM_FRAME_BYTES, Method, PROTOCOL_HEADER, Table, Value,
     },
+    counts::OpenConnection,
     credentials,
     fault::{Code, Exception, Stop},
+    json,
     peer::Peer,
     shutdown, transaction,
     wire::Wire,
 };
 
 const OPEN: (u16, u16) = (10, 40);
+/// The most that is kept of a client's properties, in bytes. Client libraries send about half as much.
+const KEPT_PROPERTIES: usize = 1024;
+/// The most that is kept of the name that a client gives its connection, in bytes.
+const KEPT_NAME: usize = 255;
 
 /// The result of a successful handshake.
 pub(crate) struct Opened<S> {
@@ -40,10 +47,11 @@ pub(crate) struct Opened<S> {
 pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     broker: &B,
     wire: &mut Wire<T>,
-    address: SocketAddr,
+    transport: &Transport,
     settings: &Settings,
     shutdown: &watch::Receiver<bool>,
 ) -> Result<Opened<B::Session>, Stop> {
+    let Transport { peer: address, local, tls } = *transport;
     greet(wire).await?;
     let start = ConnectionStart {
         version_major: 0,
@@ -57,6 +65,8 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         Method::ConnectionStartOk(start_ok) => start_ok,
         other => return Err(unexpected(&other, "connection.start-ok")),
     };
+    let client_name = client_name(&start_ok.client_properties);
+    let client_properties = json::encoded(&start_ok.client_properties, KEPT_PROPERTIES);
     let capabilities = Capabilities::of(std::mem::take(&mut start_ok.client_properties));
     let login = tokio::select! {
         biased;
@@ -83,8 +93,23 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     let session = tokio::select! {
         biased;
         () = shutdown::begun(shutdown.clone()) => return Err(shutdown::exception().at(OPEN).into()),
-        opened = broker.open(&identity, name, sender) => opened.map_err(|refusal| not_opened(refusal, &identity))?,
+        opened = broker.open(&identity, name, sender.clone()) => opened.map_err(|refusal| not_opened(refusal, &identity))?,
     };
+    let details = ConnectionDetails {
+        protocol: "AMQP 0-9-1",
+        peer: address,
+        local,
+        tls,
+        vhost: Box::from(&*virtual_host),
+        user: Arc::clone(&identity.user),
+        client_name,
+        client_properties,
+        heartbeat: tuned.heartbeat.map_or(0, |interval| u16::try_from(interval.as_secs()).unwrap_or(u16::MAX)),
+        frame_max: tuned.frame_max,
+        channel_max: tuned.channel_max,
+    };
+    // A client may look itself up as soon as it has the answer.
+    let (registration, counted) = (settings.register.add(details, sender), OpenConnection::new(&settings.counts));
     wire.output.method(0, ConnectionOpenOk::default());
     wire.flush().await?;
     let peer = Peer {
@@ -103,6 +128,8 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         memory_of_transactions: settings.memory_of_transactions.part_of(address.ip()),
         reserve_of_transactions: Arc::new(Semaphore::new(transaction::RESERVE)),
         reserve_of_waiting: settings.reserve_of_waiting.part_of(address.ip()),
+        registration,
+        counted,
     };
     Ok(Opened { session, events, peer })
 }
@@ -219,7 +246,12 @@ fn not_opened(refusal: Refusal, identity: &Identity) -> Exception {
     exception.at(OPEN)
 }
 
-/// A client's capabilities. Its other properties are dropped: a decoded table uses dozens of times its encoded size,
+fn client_name(client_properties: &Table) -> Option<Box<str>> {
+    let name = client_properties.get("connection_name")?.as_text().filter(|name| !name.is_empty())?;
+    name.get(..name.floor_char_boundary(KEPT_NAME)).map(Box::from)
+}
+
+/// A client's capabilities. Its decoded properties are dropped: a table uses dozens of times its encoded size,
 /// and thousands of unauthenticated clients may be waiting for password checks.
 struct Capabilities {
     authentication_failure_close: bool,
@@ -241,13 +273,13 @@ impl Capabilities {
     }
 }
 
-/// The product and version reported to clients. Some clients disable features based on them: Kombu, and thus Celery,
+/// The RabbitMQ version reported to clients. Some clients disable features based on it: Kombu, and thus Celery,
 /// drops `global` of `basic.qos`; NServiceBus does not connect at all below 3.10.
 ///
 /// The version stays below 4.0, from which Kombu 5.7 also drops `global`. A Celery worker then could not raise its
 /// prefetch for the tasks that it holds to start later, and would get no other task once these fill its initial
 /// prefetch.
-const LEVEL: (&str, &str) = ("RabbitMQ", "3.13.7");
+pub const RABBITMQ_VERSION: &str = "3.13.7";
 
 fn server_properties(settings: &Settings) -> Table {
     let capabilities = Table::default()
@@ -263,8 +295,8 @@ fn server_properties(settings: &Settings) -> Table {
     Table::default()
         .with("capabilities", capabilities)
         .with("cluster_name", settings.cluster_name.as_str())
-        .with("product", LEVEL.0)
-        .with("version", LEVEL.1)
+        .with("product", "RabbitMQ")
+        .with("version", RABBITMQ_VERSION)
         .with("product_name", "FerryMQ")
         .with("product_version", settings.version.as_str())
         .with("platform", "Rust")

@@ -18,6 +18,7 @@
 //! | `methods/` | one file per method: parse, execute, respond |
 //! | `deliver.rs` | writes session events as frames: deliveries, confirms, cancels, alarms |
 //! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | channel state: numbers, partial bodies, confirms, waiting and unsettled deliveries |
+//! | `listed.rs` | a channel's figures in the register |
 //! | `transaction.rs` | the publishes of an open transaction, and their memory |
 //! | `replies.rs` | direct reply-to |
 //! | `timeouts.rs` | consumer timeouts |
@@ -31,6 +32,7 @@
 //! | `stalls.rs` | requeues their waiting deliveries if that prefetch stays exhausted |
 //! | `pace.rs` | rate-limits work that has no other backpressure |
 //! | `convert.rs`, `arguments/`, `annotations.rs` | converts between AMQP types and domain types |
+//! | `json/` | [`JsonTranslator`]: arguments and properties as the management API writes them |
 //! | `settings.rs` | the AMQP settings |
 //! | `counts.rs` | AMQP-specific counters, for metrics |
 //! | `complaints.rs` | logs repeated client errors once a minute |
@@ -42,6 +44,7 @@
 //!   several frames is joined once, and a small one is copied if it has to wait).
 //! - Messages that a client does not read stay with the broker: a consumer gets more only after earlier ones are written.
 //! - A pending request does not block other channels, events, confirms or heartbeats; see `connection.rs`.
+//! - The [`Register`](ferrymq_overseer::Register) gets the figures of the channels that were used, once before each write.
 //! - No client input causes a panic, or memory use beyond the limits.
 //! - An unsupported feature is refused with `NOT_IMPLEMENTED` and an explanation, never ignored.
 
@@ -65,7 +68,9 @@ mod fault;
 mod handshake;
 mod heartbeat;
 mod held;
+mod json;
 mod keeping;
+mod listed;
 mod methods;
 mod output;
 mod pace;
@@ -89,7 +94,9 @@ mod wire;
 pub use arguments::headers::read_headers;
 pub use complaints::Complaints;
 pub use convert::check_publish;
-pub use counts::Counts;
+pub use counts::{BODY_SIZE_BOUNDS, Counts, MessageCounter};
+pub use handshake::RABBITMQ_VERSION;
+pub use json::JsonTranslator;
 pub use pace::Pace;
-pub use serve::{serve, serve_watched};
+pub use serve::{Transport, serve, serve_watched};
 pub use settings::Settings;

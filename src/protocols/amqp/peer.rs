@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::Memory;
+use ferrymq_overseer::ConnectionRegistration;
 use tokio::sync::Semaphore;
 
+use crate::counts::OpenConnection;
+
 /// The client's identity and the negotiated parameters.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) user: Arc<str>,
     pub(crate) virtual_host: String,
@@ -34,4 +37,8 @@ pub(crate) struct Peer {
     pub(crate) memory_of_transactions: Memory,
     /// This connection's own bytes for uncommitted messages, used when `memory_of_transactions` is exhausted.
     pub(crate) reserve_of_transactions: Arc<Semaphore>,
+    /// Lists the connection while it is open.
+    pub(crate) registration: ConnectionRegistration,
+    /// Counts it while it is open.
+    pub(crate) counted: OpenConnection,
 }

@@ -14,6 +14,7 @@ use crate::{
     annotations,
     codec::{self, BasicConsume, BasicConsumeOk},
     connection::Connection,
+    counts::MessageCounter,
     deliver::put_deliver,
     fault::{Exception, Stop},
     settings::FRAME_MAX,
@@ -83,6 +84,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         }
         let tag = consumer.tag.clone();
         put_deliver(&mut self.wire.output, number, &tag, channel.next_delivery_tag(), false, &message);
+        self.peer.counted.add(MessageCounter::ConsumeAutoAck, 1);
         // The body may be a small part of its publisher's input buffer.
         self.put_content(number, &Message { body: kept(&message.body), ..message }, None);
     }

@@ -1,6 +1,10 @@
 //! The lifecycle of a connection, from the accepted socket to the close.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Buf;
 use ferrymq_core::{Broker, Work};
@@ -22,6 +26,25 @@ use crate::{
 /// How long a client may take to disconnect after it is asked to.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How a client has reached the broker.
+#[derive(Debug, Clone, Copy)]
+pub struct Transport {
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The local address of the accepted socket.
+    pub local: SocketAddr,
+    /// The socket is encrypted.
+    pub tls: bool,
+}
+
+impl Transport {
+    /// Describes an unencrypted stream without a local address, such as one in memory.
+    #[must_use]
+    pub fn unbound(peer: SocketAddr) -> Self {
+        Self { peer, local: (Ipv4Addr::UNSPECIFIED, 0).into(), tls: false }
+    }
+}
+
 /// Serves one client until either side closes the connection. If `shutdown` becomes true, the client is notified and
 /// disconnected. Errors are logged here.
 pub async fn serve<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
@@ -31,7 +54,7 @@ pub async fn serve<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     settings: Arc<Settings>,
     shutdown: watch::Receiver<bool>,
 ) {
-    serve_watched(broker, socket, |_| false, peer, settings, shutdown).await;
+    serve_watched(broker, socket, |_| false, Transport::unbound(peer), settings, shutdown).await;
 }
 
 /// Like `serve`, but `has_gone` detects that the client has disconnected even if unread input remains. Reading pauses
@@ -40,15 +63,15 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     broker: B,
     socket: T,
     has_gone: fn(&T) -> bool,
-    peer: SocketAddr,
+    transport: Transport,
     settings: Arc<Settings>,
     shutdown: watch::Receiver<bool>,
 ) {
-    let frame_max = settings.frame_max;
+    let (peer, frame_max) = (transport.peer, settings.frame_max);
     let mut wire = Wire::new(socket, has_gone);
     let opened = {
         // Boxed, so that its memory is freed afterwards.
-        let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings, &shutdown));
+        let handshake = Box::pin(handshake::run(&broker, &mut wire, &transport, &settings, &shutdown));
         let handshake = timeout(settings.handshake_timeout, handshake);
         // On shutdown, a client in mid-handshake gets time to reach the step at which it is notified.
         let let_go = async {

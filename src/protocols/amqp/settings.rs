@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::Memory;
+use ferrymq_overseer::Register;
 
 use crate::{Complaints, Counts, Pace};
 
@@ -56,6 +57,8 @@ pub struct Settings {
     pub prefetch_pace: Pace,
     /// The counters that connections update.
     pub counts: Arc<Counts>,
+    /// Lists the open connections, their channels and their consumers.
+    pub register: Arc<Register>,
     /// Rate-limits the logging of failed handshakes, because anybody can cause any number of them.
     pub failed_handshakes: Arc<Complaints>,
     /// Rate-limits the logging of refused logins. Separate, so that a port scan does not hide password guessing.
@@ -82,6 +85,7 @@ impl Default for Settings {
             memory_of_transactions: Memory::default(),
             prefetch_pace: Pace::default(),
             counts: Arc::default(),
+            register: Arc::default(),
             failed_handshakes: Arc::default(),
             refused_logins: Arc::default(),
         }

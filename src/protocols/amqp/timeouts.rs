@@ -15,7 +15,7 @@ use std::{
 use ferrymq_core::{ConsumerId, Session, Settlement};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep_until},
 };
 
 use crate::{
@@ -28,12 +28,31 @@ const DELIVERIES_A_SECOND: usize = 2048;
 /// The maximum added delay, in seconds.
 const LONGEST_PAUSE: usize = 59;
 
+/// The time of day with which deliveries are stamped, for people to see. Checks and writes advance it.
+#[derive(Debug, Default)]
+pub(crate) struct CoarseClock {
+    /// Seconds since 1970.
+    pub(crate) seconds: u32,
+    stale_at: Option<Instant>,
+}
+
+impl CoarseClock {
+    /// Reads the system's clock if `recent`, which the caller knows anyway, shows that a second has passed.
+    pub(crate) fn advance(&mut self, recent: Instant) {
+        if self.stale_at.is_none_or(|stale_at| recent >= stale_at) {
+            self.seconds = u32::try_from(ferrymq_overseer::now() / 1000).unwrap_or(u32::MAX);
+            self.stale_at = Some(recent + Duration::from_secs(1));
+        }
+    }
+}
+
 /// The timer of a connection's checks.
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
     timer: Option<Pin<Box<Sleep>>>,
     /// The time of the next check, as the total seconds that the timer will have run.
     next_check: u32,
+    pub(crate) clock: CoarseClock,
 }
 
 impl Timeouts {
@@ -47,7 +66,9 @@ impl Timeouts {
 
     fn check_in(&mut self, seconds: u32) {
         self.next_check = self.next_check.saturating_add(seconds);
-        self.timer = Some(Box::pin(sleep(Duration::from_secs(seconds.into()))));
+        let now = Instant::now();
+        self.clock.advance(now);
+        self.timer = Some(Box::pin(sleep_until(now + Duration::from_secs(seconds.into()))));
     }
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct Sent {
     pub(crate) position: u64,
     /// When its consumer timeout starts, by the clock of `timeouts.rs`.
     pub(crate) since: u32,
+    /// About when it was delivered, in seconds since 1970.
+    pub(crate) at: u32,
 }
 
 #[derive(Debug)]
@@ -76,6 +78,12 @@ pub(crate) struct UnknownTag(pub(crate) u64);
 impl Unsettled {
     pub(crate) fn len(&self) -> usize {
         self.entries.len() - self.gaps + self.deferred.len() + self.committing
+    }
+
+    /// Returns about when the oldest was delivered, in milliseconds since 1970.
+    pub(crate) fn oldest_at(&self) -> Option<u64> {
+        let oldest = [self.deferred.first().map(|(sent, _)| *sent), self.entries.iter().find_map(Entry::unsettled)];
+        oldest.into_iter().flatten().map(|sent| u64::from(sent.at) * 1000).min()
     }
 
     /// Tags must grow.
@@ -212,7 +220,7 @@ mod tests {
     }
 
     fn sent(tag: u64) -> Sent {
-        Sent { delivery_tag: tag, id: id(tag), consumer: None, position: 0, since: 0 }
+        Sent { delivery_tag: tag, id: id(tag), consumer: None, position: 0, since: 0, at: 0 }
     }
 
     fn unsettled(tags: impl IntoIterator<Item = u64>) -> Unsettled {

@@ -63,6 +63,8 @@ pub(crate) struct Wire<T> {
     unflushed: bool,
     /// Why a write on an open connection failed. All output is discarded after that.
     failure: Option<io::ErrorKind>,
+    /// The total number of bytes read.
+    pub(crate) received: u64,
     /// The total number of bytes written.
     pub(crate) written: u64,
     /// The part of `written` that was discarded because the socket is broken.
@@ -87,6 +89,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             spare_until: None,
             unflushed: false,
             failure: None,
+            received: 0,
             written: 0,
             discarded: 0,
             last_read: now,
@@ -205,6 +208,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             // The OS reports a socket error only once.
             return Poll::Ready(Err(self.failure.map_or(Stop::Gone, |kind| Stop::Socket(kind.into()))));
         }
+        self.received += count as u64;
         self.allowance = self.allowance.map(|bytes| bytes.saturating_sub(count));
         if count == spare {
             let room = (self.room * 2).min(MOST_READ);

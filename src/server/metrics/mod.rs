@@ -5,23 +5,27 @@
 //! | `page.rs` | [`page::Page`]: writes metrics one after another |
 //! | `totals.rs` | broker-wide metrics, with a fixed number of series |
 //! | `per_object.rs` | per-queue and per-shard metrics, up to a limit |
+//! | `rabbit.rs` | [`RabbitMetrics`]: both pages under RabbitMQ's names |
 //!
 //! No state is kept between scrapes, so a deleted object is absent from the next one.
 
 mod page;
 mod per_object;
+mod rabbit;
 mod totals;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::PathBuf, sync::Arc, time::Instant};
 
-use ferrymq_broker::{ArchiveFigures, Node, Objects, QueueFigures, Statistics};
+use ferrymq_admin_api::{CertificatePurpose, CertificateView};
+use ferrymq_broker::{ArchiveFigures, Attention, Node, Objects, QueueFigures, Statistics};
 use ferrymq_management::MetricsPort;
 
+pub(crate) use self::rabbit::RabbitMetrics;
 use self::{
     per_object::PerObject,
     totals::{ListenerFigures, Totals},
 };
-use crate::{VERSION, disk, listeners::ListenerCounts};
+use crate::{VERSION, certificates::Certificates, disk, listeners::ListenerCounts};
 
 /// The maximum number of queues on a page.
 const MOST_QUEUES: usize = 10_000;
@@ -30,6 +34,10 @@ const MOST_QUEUES: usize = 10_000;
 #[derive(Clone)]
 pub(crate) struct Metrics {
     pub(crate) node: Node,
+    pub(crate) cluster: String,
+    pub(crate) ordinal: u32,
+    pub(crate) started: Instant,
+    pub(crate) certificates: Certificates,
     /// The directory of its data.
     pub(crate) directory: PathBuf,
     pub(crate) amqp: Arc<ferrymq_amqp::Counts>,
@@ -46,6 +54,8 @@ impl MetricsPort for Metrics {
             channels: self.amqp.channels(),
             returned: self.amqp.returned(),
             listeners: self.listeners.iter().map(|counts| ListenerFigures::from(&**counts)).collect(),
+            attention: self.node.attention(),
+            certificates: self.certificates.views(),
         };
         page::written(totals)
     }
@@ -70,6 +80,13 @@ pub fn sample_metrics() -> Result<[String; 2], String> {
         channels: 0,
         returned: 0,
         listeners: vec![ListenerFigures { name: "amqp".to_owned(), open: 0, accepted: 0, refused: 0 }],
+        attention: Attention::default(),
+        certificates: vec![CertificateView {
+            purpose: CertificatePurpose::Clients,
+            serial: None,
+            not_after: Some(0),
+            problem: None,
+        }],
     };
     let queue = |name: &str, log| QueueFigures {
         virtual_host: "/".to_owned(),

@@ -9,21 +9,21 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-/// What the names of all metrics begin with.
-const PREFIX: &str = "ferrymq";
-
 /// A label and its value.
 pub(super) type Label<'a> = (&'static str, &'a str);
 
 /// A set of metrics with its own page.
 pub(super) trait Written: fmt::Debug + Send + Sync + 'static {
+    /// What the names of its metrics begin with.
+    const PREFIX: &'static str = "ferrymq";
+
     /// Writes its metrics.
     fn write(&self, page: &mut Page<'_>) -> fmt::Result;
 }
 
 /// Renders the whole page.
-pub(super) fn written(what: impl Written) -> Result<String, String> {
-    let mut registry = Registry::with_prefix(PREFIX);
+pub(super) fn written<W: Written>(what: W) -> Result<String, String> {
+    let mut registry = Registry::with_prefix(W::PREFIX);
     registry.register_collector(Box::new(Whole(what)));
     let mut out = String::new();
     text::encode(&mut out, &registry).map_err(|error| format!("the metrics were not written: {error}"))?;
@@ -86,8 +86,20 @@ impl Page<'_> {
     /// Writes a histogram of durations in seconds. `buckets` holds each bucket's upper bound and count; the last is
     /// unbounded.
     pub(super) fn durations(&mut self, name: &str, help: &str, sum: f64, buckets: &[(f64, u64)]) -> fmt::Result {
+        self.histogram(name, help, &Unit::Seconds, sum, buckets)
+    }
+
+    /// Like [`Self::durations`], for any unit.
+    pub(super) fn histogram(
+        &mut self,
+        name: &str,
+        help: &str,
+        unit: &Unit,
+        sum: f64,
+        buckets: &[(f64, u64)],
+    ) -> fmt::Result {
         let count = buckets.iter().map(|(_, count)| count).sum();
-        let mut metric = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
+        let mut metric = self.0.encode_descriptor(name, help, Some(unit), MetricType::Histogram)?;
         metric.encode_histogram::<Vec<Label<'_>>>(sum, count, buckets, None)
     }
 }

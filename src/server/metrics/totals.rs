@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use ferrymq_admin_api::DiskUse;
+use ferrymq_admin_api::{CertificatePurpose, CertificateView, DiskUse};
 use ferrymq_broker::{
-    ARCHIVE_LAG_BOUNDS, ArchiveFigures, MessageCounts, QueueTotals, ScrubFigures, ShardCounts, Statistics,
+    ARCHIVE_LAG_BOUNDS, ArchiveFigures, Attention, MessageCounts, QueueTotals, ScrubFigures, ShardCounts, Statistics,
     TransactionCounts,
 };
 use ferrymq_core::DeathReason;
@@ -27,6 +27,8 @@ pub(super) struct Totals {
     pub(super) channels: u64,
     pub(super) returned: u64,
     pub(super) listeners: Vec<ListenerFigures>,
+    pub(super) attention: Attention,
+    pub(super) certificates: Vec<CertificateView>,
 }
 
 /// The connections of a listener.
@@ -58,8 +60,39 @@ impl Written for Totals {
         if let Some(archive) = &self.archive {
             write_archive(page, archive)?;
         }
-        self.write_limits(page)
+        self.write_limits(page)?;
+        write_attention(page, &self.attention)?;
+        write_certificates(page, &self.certificates)
     }
+}
+
+fn write_attention(page: &mut Page<'_>, of: &Attention) -> fmt::Result {
+    page.gauge(
+        "queues_unconsumed",
+        "Queues that this broker leads with messages but no consumer or recent get, except dead-letter and wait queues.",
+        None,
+        of.unconsumed,
+    )?;
+    page.gauge(
+        "queues_stuck",
+        "Queues that this broker leads whose consumers hold all they may and have settled nothing for ten minutes.",
+        None,
+        of.stuck,
+    )
+}
+
+/// A missing certificate has no series, because 0 would mean that it has expired.
+fn write_certificates(page: &mut Page<'_>, certificates: &[CertificateView]) -> fmt::Result {
+    let purposes = [(CertificatePurpose::Clients, "clients"), (CertificatePurpose::Cluster, "cluster")];
+    let series = purposes.into_iter().filter_map(|(purpose, label)| {
+        let first = certificates.iter().filter(|it| it.purpose == purpose).filter_map(|it| it.not_after).min()?;
+        Some((vec![("purpose", label)], first))
+    });
+    page.gauges(
+        "certificate_expiry_seconds",
+        "When the first certificate in use for `clients` or inside the `cluster` expires (seconds since 1970).",
+        series,
+    )
 }
 
 fn write_scrub(page: &mut Page<'_>, of: ScrubFigures) -> fmt::Result {
@@ -346,6 +379,12 @@ mod tests {
         };
         let listener = ListenerFigures { name: "amqp".to_owned(), open: 4, accepted: 9, refused: 0 };
         let disk = Some(DiskUse { used_bytes: 10, capacity_bytes: 20 });
+        let certificate = |not_after| CertificateView {
+            purpose: CertificatePurpose::Clients,
+            serial: None,
+            not_after,
+            problem: None,
+        };
         let totals = Totals {
             version: "1.2.3",
             statistics,
@@ -354,6 +393,8 @@ mod tests {
             channels: 5,
             returned: 1,
             listeners: vec![listener],
+            attention: Attention { unconsumed: 2, stuck: 1 },
+            certificates: vec![certificate(Some(900)), certificate(None), certificate(Some(800))],
         };
         let page = written(totals).unwrap();
         for line in [
@@ -381,9 +422,13 @@ mod tests {
             "ferrymq_short{resource=\"memory\"} 0",
             "ferrymq_short{resource=\"disk\"} 1",
             "ferrymq_disk_capacity_bytes 20",
+            "ferrymq_queues_unconsumed 2",
+            "ferrymq_queues_stuck 1",
+            "ferrymq_certificate_expiry_seconds{purpose=\"clients\"} 800",
         ] {
             assert!(page.lines().any(|found| found == line), "{line} is not in {page}");
         }
+        assert!(!page.contains("purpose=\"cluster\""));
         assert!(page.ends_with("# EOF\n"));
     }
 

@@ -7,6 +7,7 @@ use super::{
     Catalogue, ExchangeArguments, LEVEL_OF_QUEUE_RULES, QueueSpec, TopicAttributes, UserLimits,
     command::{Answer, Command, Denied, KindName},
     records::{BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, UserRecord},
+    texts, user_edits,
 };
 
 impl Catalogue {
@@ -28,8 +29,8 @@ impl Catalogue {
             return denied(Denied::Not { reason: "the cluster is not formed yet".into() });
         }
         // Raise the level whatever the outcome: a broker that does not know the command cannot get past it.
-        if self.level < LEVEL_OF_QUEUE_RULES && command.level() == LEVEL_OF_QUEUE_RULES {
-            self.raise_level(LEVEL_OF_QUEUE_RULES);
+        if self.level < command.level() && command.level() >= LEVEL_OF_QUEUE_RULES {
+            self.raise_level(command.level());
         }
         match command {
             Command::Form { .. }
@@ -81,7 +82,7 @@ impl Catalogue {
             Command::SetDraining { ordinal, draining } => self.set_draining(ordinal, draining),
             Command::RemoveNode { ordinal } => self.remove_node(ordinal),
             Command::DeclareUser { user, password_hash } => {
-                self.declare_user(user, password_hash, UserLimits::default())
+                self.declare_user(user, password_hash, UserLimits::default(), Vec::new())
             }
             Command::RemoveUser { name, owner_uid, delete } => self.remove_user(&name, &owner_uid, delete),
             Command::ShardRestored { shard } => self.shard_restored(shard),
@@ -96,7 +97,7 @@ impl Catalogue {
             Command::DrainWithoutUnused { ordinal } => self.drain_without_unused(ordinal),
             Command::RestoreAgain { shard } => self.restore_again(shard),
             Command::SkipOffsets { shard, upto } => self.skip_offsets(shard, upto),
-            Command::RaiseToQueueRules => Answer::Done,
+            Command::RaiseToQueueRules | Command::RaiseToManagement => Answer::Done,
             Command::DeclareQueueWithArguments { virtual_host, queue } => {
                 self.declare_client_queue(&virtual_host, *queue)
             }
@@ -109,13 +110,20 @@ impl Catalogue {
                 self.declare_whole_topic(topic, &[], log, attributes)
             }
             Command::DeclareUserWithLimits { user, password_hash, limits } => {
-                self.declare_user(user, password_hash, limits)
+                self.declare_user(user, password_hash, limits, Vec::new())
             }
             Command::PutPolicy(policy) => self.put_policy(*policy),
             Command::DeletePolicy { virtual_host, kind, name } => self.delete_policy((&virtual_host, kind, &name)),
             Command::PutVirtualHost { name, settings } => self.put_host(name, settings),
             Command::DeleteVirtualHost { name } => self.delete_host(&name),
             Command::SetManaged(managed) => self.set_managed(managed),
+            Command::DeclareUserWithTags { user, password_hash, limits, tags } => {
+                self.declare_user(user, password_hash, limits, tags)
+            }
+            Command::EditUser { name, number, edit } => user_edits::apply(self, &name, number, &edit),
+            Command::EditVirtualHost { name, edit } => self.edit_host(name, edit),
+            Command::PutPolicyWithText { policy, text } => texts::put_policy(self, *policy, text),
+            Command::SetText { key, text } => texts::set(self, key, text),
         }
     }
 

@@ -11,7 +11,7 @@ use ferrymq_core::{MAX_DELAY, MAX_TTL, QueueAttributes, QueueType, RoutingKey};
 use ferrymq_queue::QueueId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Catalogue, Policy, PolicyKind, policy::Object};
+use crate::{Catalogue, Policy, PolicyKind, TextKey, policy::Object, texts};
 
 const QUORUM_DELIVERY_LIMIT: i64 = 20;
 const QUORUM_CONSUMER_TIMEOUT: u64 = 30 * 60 * 1000;
@@ -165,6 +165,7 @@ impl Catalogue {
     }
 
     pub(crate) fn remove_queue_rules(&mut self, queue: u64) -> Option<QueueRules> {
+        texts::store(self, TextKey::Queue(queue), None);
         self.configurations.lock().remove(&QueueId::new(queue)?);
         let rules = self.extensions.queues.remove(&queue)?;
         self.named_bytes = self.named_bytes.saturating_sub(rules.bytes());

@@ -5,7 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use super::Command;
+use super::{Command, HostEdit};
 
 /// How many changes are remembered. Anything may have changed since an entry that is older than all of them.
 const REMEMBERED: usize = 1024;
@@ -31,19 +31,28 @@ impl Subject {
                 ("topic", &topic.virtual_host, &topic.name).hash(&mut hasher);
             }
             Command::RemoveTopic { virtual_host, name, .. } => ("topic", virtual_host, name).hash(&mut hasher),
-            Command::DeclareUser { user, .. } | Command::DeclareUserWithLimits { user, .. } => {
-                ("user", &user.name).hash(&mut hasher)
-            }
+            Command::DeclareUser { user, .. }
+            | Command::DeclareUserWithLimits { user, .. }
+            | Command::DeclareUserWithTags { user, .. } => ("user", &user.name).hash(&mut hasher),
             Command::RemoveUser { name, .. } => ("user", name).hash(&mut hasher),
             // There is only one default user, whatever its name.
             Command::PutUser { .. } | Command::KeepOnlyUser { .. } => "default user".hash(&mut hasher),
-            Command::PutPolicy(it) => ("policy", &it.virtual_host, it.kind, &it.name).hash(&mut hasher),
+            Command::PutPolicy(it) | Command::PutPolicyWithText { policy: it, .. } => {
+                ("policy", &it.virtual_host, it.kind, &it.name).hash(&mut hasher)
+            }
             Command::DeletePolicy { virtual_host, kind, name } => {
                 ("policy", virtual_host, kind, name).hash(&mut hasher)
             }
-            Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
-                ("vhost", name).hash(&mut hasher)
-            }
+            Command::PutVirtualHost { name, .. }
+            | Command::DeleteVirtualHost { name }
+            | Command::EditVirtualHost { name, edit: HostEdit::Put { .. } } => ("vhost", name).hash(&mut hasher),
+            // Each part is a subject of its own, so that parallel edits do not overtake each other.
+            Command::EditVirtualHost { name, edit } => ("limit", name, std::mem::discriminant(edit)).hash(&mut hasher),
+            Command::EditUser { name, edit, .. } => match edit.part() {
+                Some(part) => ("part of user", name, part).hash(&mut hasher),
+                None => ("user", name).hash(&mut hasher),
+            },
+            Command::SetText { key, .. } => ("text", key).hash(&mut hasher),
             Command::SetManaged(_) => "managed".hash(&mut hasher),
             _ => return Self::Nodes,
         }

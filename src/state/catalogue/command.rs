@@ -11,8 +11,8 @@ use super::records::{BindingRecord, ExchangeRecord, NodeRecord, Owner, TopicSpec
 use super::restoration::RestoredFormation;
 use super::users::UserSpec;
 use super::{
-    ExchangeArguments, ExtendedBinding, HostSettings, Managed, Policy, PolicyKind, QueueSpec, TopicAttributes,
-    UserLimits,
+    ExchangeArguments, ExtendedBinding, HostEdit, HostSettings, Managed, Policy, PolicyKind, QueueSpec, TextKey,
+    TopicAttributes, UserEdit, UserLimits,
 };
 
 /// A change.
@@ -356,6 +356,49 @@ pub enum Command {
     },
     /// Replaces the virtual hosts and policies that the cluster's spec manages: all of them, or none.
     SetManaged(Managed),
+    /// As `DeclareUserWithLimits`, with tags. It raises the cluster to level 10, as all of the following commands do.
+    DeclareUserWithTags {
+        /// The user.
+        user: UserSpec,
+        /// The hash of a new password.
+        password_hash: Option<String>,
+        /// Its limits.
+        limits: UserLimits,
+        /// Its tags.
+        tags: Vec<String>,
+    },
+    /// Creates a user without an owner, or changes one part of such a user.
+    EditUser {
+        /// Its name.
+        name: String,
+        /// Its number, so that a late edit misses a later user of that name. [`UserEdit::Put`] ignores it.
+        number: Option<u64>,
+        /// The change.
+        edit: UserEdit,
+    },
+    /// Creates a virtual host, or changes one part of it.
+    EditVirtualHost {
+        /// Its name.
+        name: String,
+        /// The change.
+        edit: HostEdit,
+    },
+    /// As `PutPolicy`, and replaces the text of its definition.
+    PutPolicyWithText {
+        /// The policy.
+        policy: Box<Policy>,
+        /// The text, if one is needed.
+        text: Option<String>,
+    },
+    /// Sets the text of an object, unless the object is gone.
+    SetText {
+        /// The object.
+        key: TextKey,
+        /// `None` removes the text.
+        text: Option<String>,
+    },
+    /// Only raises the cluster to level 10, before a shard gets a command of that level.
+    RaiseToManagement,
 }
 
 impl Command {

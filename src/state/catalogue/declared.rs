@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BindingRecord, Catalogue, Command, ExtendedBinding, TopicSpec};
+use super::{BindingRecord, Catalogue, Command, ExtendedBinding, TopicSpec, texts};
 
 /// The approximate bytes of an exchange, without its name and bindings.
 const EXCHANGE_BYTES: usize = 512;
@@ -65,6 +65,11 @@ impl Catalogue {
                     || self.records.virtual_hosts.get(host).is_some_and(|content| content.bindings.contains(binding))
             }
         }
+    }
+
+    /// Whether a text fits into `most` bytes, together with the exchanges and queues whose budget it shares.
+    pub fn has_room_for_text(&self, text: &str, most: u64) -> bool {
+        self.named_bytes + texts::bytes(text) <= most
     }
 
     /// Returns by how many bytes declaring `topic` would grow the bindings; 0 if it frees as much as it adds. Bindings

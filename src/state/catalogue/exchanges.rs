@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Answer, Catalogue, Command, Destination, ExchangeRecord, KindName, LEVEL_OF_QUEUE_RULES, Policy, PolicyKind,
-    QueueRecord, Target,
+    QueueRecord, Target, TextKey,
     apply::{exchange_differs, no_virtual_host},
     equivalence::{differs, text},
     policy::Object,
+    texts,
 };
 
 /// The exchanges that every virtual host has, each with the level that introduces it.
@@ -111,7 +112,8 @@ impl Catalogue {
         content.queues.range(DELAY_QUEUE.to_owned()..).take_while(|(name, _)| name.starts_with(DELAY_QUEUE)).count()
     }
 
-    pub(crate) fn is_built_in(&self, exchange: &str) -> bool {
+    /// Returns whether every virtual host has this exchange at the cluster's level.
+    pub fn is_built_in(&self, exchange: &str) -> bool {
         BUILT_IN.iter().any(|(name, _, level)| *name == exchange && *level <= self.level)
     }
 
@@ -208,6 +210,7 @@ impl Catalogue {
             going.extend(self.unbind_destination(host, Destination::Exchange(name.clone())));
             self.remove_exchange_record(host, &name);
             self.remove_exchange_rules(host, &name);
+            texts::store(self, TextKey::Exchange(host.to_owned(), name), None);
         }
     }
 

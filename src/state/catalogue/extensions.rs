@@ -1,10 +1,10 @@
-//! The records that came with level 9, and their sections in a snapshot: docs/decisions/0065-queue-rules-in-the-catalogue.md.
+//! The records that came with levels 9 and 10, and their sections in a snapshot: docs/decisions/0065-queue-rules-in-the-catalogue.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    Catalogue, ExtendedBinding, OUTGROWN, TopicAttributes, UserLimits, attributes::QueueRules,
-    exchanges::ExchangeRules, hosts::HostRecord, policies::HostPolicies,
+    Catalogue, ExtendedBinding, OUTGROWN, TextKey, TopicAttributes, UserLimits, attributes::QueueRules,
+    exchanges::ExchangeRules, hosts::HostRecord, policies::HostPolicies, texts,
 };
 
 /// The tag of the last section, which is a snapshot of the earlier records in one of the earlier versions.
@@ -60,15 +60,33 @@ sections! {
     8 => users: BTreeMap<String, UserLimits>,
     /// By virtual host: the last queue number assigned before the host was added.
     9 => queues_before_host: BTreeMap<String, u64>,
+    /// By user. This section and the next came with level 10.
+    10 => tags: BTreeMap<String, Vec<String>>,
+    11 => texts: BTreeMap<TextKey, String>,
 }
 
 impl Catalogue {
+    /// Returns the JSON text that an object was declared with, if one is kept.
+    pub fn text(&self, key: &TextKey) -> Option<&str> {
+        self.extensions.texts.get(key).map(String::as_str)
+    }
+
+    /// Returns the names and the JSON texts of the global parameters.
+    pub fn global_parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        // Their keys sort first.
+        self.extensions.texts.iter().map_while(|(key, text)| match key {
+            TextKey::Parameter(name) => Some((name.as_str(), text.as_str())),
+            _ => None,
+        })
+    }
+
     /// Installs the sections of a snapshot, and builds the derived state.
     pub(crate) fn take_extensions(&mut self, mut extensions: Extensions) {
         let exchanges = std::mem::take(&mut extensions.exchanges);
         let bindings = std::mem::take(&mut extensions.bindings);
         self.named_bytes += extensions.queues.values().map(QueueRules::bytes).sum::<u64>();
         self.named_bytes += extensions.policies.values().map(HostPolicies::bytes).sum::<u64>();
+        self.named_bytes += extensions.texts.values().map(|text| texts::bytes(text)).sum::<u64>();
         self.extensions = extensions;
         for (host, all) in exchanges {
             all.into_iter().for_each(|(name, rules)| self.add_exchange_rules(&host, &name, rules));

@@ -4,7 +4,13 @@ use ferrymq_core::{QueueType, VirtualHostName};
 use ferrymq_queue::QueueId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Answer, Catalogue, apply::precondition, managed::is_managed};
+use crate::{
+    Answer, Catalogue, TextKey,
+    apply::{no_virtual_host, precondition},
+    check_text,
+    managed::is_managed,
+    texts,
+};
 
 const MOST_HOSTS: usize = 1024;
 
@@ -17,6 +23,32 @@ pub struct HostSettings {
     pub max_connections: Option<u32>,
     /// The maximum number of queues, including logs and partitions.
     pub max_queues: Option<u32>,
+}
+
+/// A change of one part of a virtual host. It is stored by position: new variants come last.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum HostEdit {
+    /// Creates the virtual host, or replaces all but its limits.
+    Put {
+        /// The type of new queues that state none.
+        default_queue_type: Option<QueueType>,
+        /// Its description and tags, if it has any.
+        text: Option<String>,
+    },
+    /// Sets or removes its limit of connections.
+    MaxConnections(Option<u32>),
+    /// Sets or removes its limit of queues.
+    MaxQueues(Option<u32>),
+}
+
+impl HostSettings {
+    fn with(self, edit: &HostEdit) -> Self {
+        match *edit {
+            HostEdit::Put { default_queue_type, .. } => Self { default_queue_type, ..self },
+            HostEdit::MaxConnections(max_connections) => Self { max_connections, ..self },
+            HostEdit::MaxQueues(max_queues) => Self { max_queues, ..self },
+        }
+    }
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -92,6 +124,31 @@ impl Catalogue {
         })
     }
 
+    /// Returns the answer if the edit changes nothing, or is denied.
+    pub(crate) fn unless_host_is_edited(&self, name: &str, edit: &HostEdit) -> Option<Answer> {
+        let answer = self.unless_host_changes(name, self.host_settings(name).with(edit));
+        let HostEdit::Put { text, .. } = edit else {
+            return if self.records.virtual_hosts.contains_key(name) { answer } else { Some(no_virtual_host(name)) };
+        };
+        if let Err(reason) = check_text(text.as_deref()) {
+            return Some(precondition(reason));
+        }
+        if answer == Some(Answer::Done) && self.text(&TextKey::VirtualHost(name.to_owned())) != text.as_deref() {
+            return self.is_managed_host(name).then(|| is_managed("vhost", name));
+        }
+        answer
+    }
+
+    pub(crate) fn edit_host(&mut self, name: String, edit: HostEdit) -> Answer {
+        self.unless_host_is_edited(&name, &edit).unwrap_or_else(|| {
+            let settings = self.host_settings(&name).with(&edit);
+            if let HostEdit::Put { text, .. } = edit {
+                texts::store(self, TextKey::VirtualHost(name.clone()), text);
+            }
+            self.put_host(name, settings)
+        })
+    }
+
     /// Sets the record of a virtual host, and adds the host if it is new.
     pub(crate) fn insert_host(&mut self, name: String, record: HostRecord) {
         if !self.records.virtual_hosts.contains_key(&name) {
@@ -134,8 +191,10 @@ impl Catalogue {
         }
         if let Some(policies) = self.extensions.policies.remove(host) {
             self.named_bytes = self.named_bytes.saturating_sub(policies.bytes());
+            policies.ranked.iter().for_each(|it| texts::store(self, TextKey::of_policy(&it.policy), None));
             self.index_policies();
         }
+        texts::store(self, TextKey::VirtualHost(host.to_owned()), None);
         self.extensions.hosts.remove(host);
         self.extensions.queues_before_host.remove(host);
         self.records.virtual_hosts.remove(host);

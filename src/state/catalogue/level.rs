@@ -5,10 +5,13 @@ use ferrymq_core::ExchangeKind;
 use crate::{Answer, Catalogue, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING};
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 9;
+pub const LATEST_LEVEL: u32 = 10;
 
 /// The level of queue attributes, routing beyond one key at one exchange, policies, virtual hosts and limits.
 pub const LEVEL_OF_QUEUE_RULES: u32 = 9;
+
+/// The level of user tags, edits of single parts of users and virtual hosts, and declared texts.
+pub const LEVEL_OF_MANAGEMENT: u32 = 10;
 
 /// The error with which a broker stops when it meets data that it does not know.
 pub const OUTGROWN: &str =
@@ -42,6 +45,12 @@ impl Command {
             {
                 LEVEL_OF_QUEUE_RULES
             }
+            Self::DeclareUserWithTags { .. }
+            | Self::EditUser { .. }
+            | Self::EditVirtualHost { .. }
+            | Self::PutPolicyWithText { .. }
+            | Self::SetText { .. }
+            | Self::RaiseToManagement => LEVEL_OF_MANAGEMENT,
             // This includes the parts of a catalogue to restore: they arrive before there is a cluster that could have
             // a level.
             _ => 0,

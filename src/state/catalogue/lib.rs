@@ -10,6 +10,7 @@
 //! | `walk.rs` | [`Walk`]: routing by several keys, by headers, and through several exchanges |
 //! | `exchanges.rs` | built-in, alternate and delayed exchanges; cascading deletes |
 //! | `bindings.rs` | bindings with arguments, and between exchanges |
+//! | `binding_scan.rs` | lists bindings of all kinds in batches |
 //! | `queues.rs` | queue declarations by clients |
 //! | `equivalence.rs` | checks that a repeated declaration has equivalent arguments |
 //! | `attributes.rs` | the effective attributes of queues, and their revisions |
@@ -21,7 +22,8 @@
 //! | `managed.rs` | the virtual hosts and policies of the cluster's spec |
 //! | `limits.rs` | limits and topic permissions of users |
 //! | `pattern.rs` | regular expressions of permissions and policies |
-//! | `extensions.rs` | the records of level 9, and their sections in a snapshot |
+//! | `texts.rs` | the JSON texts that objects were declared with; global parameters |
+//! | `extensions.rs` | the records of levels 9 and 10, and their sections in a snapshot |
 //! | `unchanged.rs` | detects and answers client commands that would change nothing (no-ops) |
 //! | `declared.rs` | memory accounting for exchanges, queues and bindings |
 //! | `placement.rs` | places the replicas and leaders of shards on nodes |
@@ -33,6 +35,7 @@
 //! | `comparisons.rs` | caches the differences between declared topics and the actual state |
 //! | `mirrors.rs` | checks that a topic gets, and has, the replica count that it asks for |
 //! | `users.rs` | declared users and their permissions |
+//! | `user_edits.rs` | edits one part of a user that no resource owns |
 //! | `rights.rs` | configure, write and read permissions |
 //! | `level.rs` | the feature level that each command requires |
 //! | `majority.rs` | the size of a quorum |
@@ -44,11 +47,12 @@
 //! | `changes.rs` | tracks recent changes, to detect stale commands |
 //! | `machine.rs` | the catalogue as a replicated state machine |
 //! | `recorded.rs`, `recorded/` | compatibility tests: logs of earlier versions must replay to the same state |
-//! | `tests/` | tests of level 9, through commands and snapshots |
+//! | `tests/` | tests of levels 9 and 10, through commands and snapshots |
 //! | `timing.rs` | measures durations in tests |
 
 mod apply;
 mod attributes;
+mod binding_scan;
 mod bindings;
 mod changes;
 mod command;
@@ -85,25 +89,28 @@ mod routes;
 mod state;
 #[cfg(test)]
 mod tests;
+mod texts;
 #[cfg(test)]
 mod timing;
 mod topic_attributes;
 mod topics;
 mod unchanged;
 mod unused;
+mod user_edits;
 mod users;
 mod walk;
 mod zones;
 
 pub use attributes::{Configuration, RevisionCursor};
+pub use binding_scan::BindingScan;
 pub use bindings::{Destination, ExtendedBinding};
 pub use changes::Subject;
 pub use command::{Answer, Command, Denied, KindName};
 pub use declared::Declared;
 pub use equivalence::argument_name;
 pub use exchanges::ExchangeArguments;
-pub use hosts::HostSettings;
-pub use level::{LATEST_LEVEL, LEVEL_OF_QUEUE_RULES, OUTGROWN};
+pub use hosts::{HostEdit, HostSettings};
+pub use level::{LATEST_LEVEL, LEVEL_OF_MANAGEMENT, LEVEL_OF_QUEUE_RULES, OUTGROWN};
 pub use limits::{TopicPermission, UserLimits};
 pub use logs::{LogRecords, MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub use machine::StateMachine;
@@ -121,9 +128,11 @@ pub use records::{
 pub use restoration::{LEVEL_OF_RESTORING_AGAIN, NUMBERS_LEFT_OUT, Restoration, RestoredFormation, ShardSource, Upto};
 pub use routes::{Queues, Routed, Target};
 pub use state::Catalogue;
+pub use texts::{TextKey, check_text};
 pub use topic_attributes::TopicAttributes;
 pub use topics::MOST_OF_A_TOPIC;
 pub use unused::LEVEL_OF_REMOVAL;
+pub use user_edits::{ADMINISTRATOR, UserEdit};
 pub use users::{DeclaredUsers, PermissionRecord, Standing, UserSpec};
 pub use walk::{Destinations, Routing, Step, Walk};
 pub use zones::LEVEL_OF_MAJORITIES;

@@ -11,7 +11,7 @@ use crate::{
     rights::Permission,
 };
 
-const MOST_TOPIC_PERMISSIONS: usize = 64;
+pub(crate) const MOST_TOPIC_PERMISSIONS: usize = 64;
 
 /// A user's restrictions in addition to its permissions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +102,10 @@ impl TopicRights {
 impl Command {
     /// Returns the lowest-level command that declares this user. Look-around needs level 9 too: on an older broker,
     /// such a permission would allow nothing.
-    pub fn declare_user(user: UserSpec, password_hash: Option<String>, limits: UserLimits) -> Self {
+    pub fn declare_user(user: UserSpec, password_hash: Option<String>, limits: UserLimits, tags: Vec<String>) -> Self {
+        if !tags.is_empty() {
+            return Self::DeclareUserWithTags { user, password_hash, limits, tags };
+        }
         let looks_around =
             user.permissions.iter().flat_map(|it| [&it.configure, &it.write, &it.read]).any(|it| may_look_around(it));
         if limits == UserLimits::default() && !looks_around {

@@ -5,11 +5,12 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::OnceLock};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Answer, Catalogue, Policy, PolicyKind,
+    Answer, Catalogue, Policy, PolicyKind, TextKey,
     apply::{no_virtual_host, precondition},
     managed::is_managed,
     pattern::{Pattern, may_look_around},
     policy::Object,
+    texts,
 };
 
 const MOST_POLICIES: usize = 1024;
@@ -25,7 +26,7 @@ const POLICY_BYTES: u64 = 8 << 10;
 pub(crate) struct HostPolicies {
     pub(crate) revision: u64,
     /// Highest precedence first.
-    ranked: Vec<PolicyRecord>,
+    pub(crate) ranked: Vec<PolicyRecord>,
 }
 
 /// The stored form of a policy.
@@ -72,7 +73,8 @@ impl Catalogue {
         self.extensions.policies.values().flat_map(|of_host| &of_host.ranked)
     }
 
-    fn policy(&self, wanted: (&str, PolicyKind, &str)) -> Option<&PolicyRecord> {
+    /// Returns a policy by virtual host, kind and name.
+    pub fn policy(&self, wanted: (&str, PolicyKind, &str)) -> Option<&PolicyRecord> {
         self.extensions.policies.get(wanted.0)?.ranked.iter().find(|record| identity(&record.policy) == wanted)
     }
 
@@ -129,6 +131,7 @@ impl Catalogue {
 
     /// Removes a policy if it is there, and gives the queues of its virtual host a new revision.
     pub(crate) fn remove_policy(&mut self, wanted: (&str, PolicyKind, &str)) {
+        texts::store(self, TextKey::Policy(wanted.0.to_owned(), wanted.1, wanted.2.to_owned()), None);
         let revision = self.next_revision();
         let of_host = self.extensions.policies.entry(wanted.0.to_owned()).or_default();
         let before = of_host.bytes();

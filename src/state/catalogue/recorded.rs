@@ -48,7 +48,7 @@ fn every_version_makes_the_same_of_a_log() {
 fn record() {
     let path = Path::new(FOLDER).join(format!("{}-level-{}.log", env!("CARGO_PKG_VERSION"), crate::LATEST_LEVEL));
     assert!(!path.exists(), "{} is recorded already", path.display());
-    let log: Vec<Bytes> = [story(), crate::tests::story()]
+    let log: Vec<Bytes> = [story(), crate::tests::story(), crate::tests::management::edits()]
         .concat()
         .iter()
         .map(|command| StateMachine::encode(command).unwrap())

@@ -124,7 +124,7 @@ impl BindingRecord {
 /// A user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRecord {
-    /// An Argon2id hash in PHC form; empty if nobody may log in as this user.
+    /// An Argon2id hash in PHC form, with a prefix if it was imported from RabbitMQ; empty if nobody may log in.
     pub password_hash: String,
     /// It may log in only from the broker's own machine.
     pub loopback_only: bool,

@@ -43,7 +43,9 @@ pub fn known_as(kind: Kind, name: &str) -> &str {
 pub struct Rights {
     permissions: Vec<PermissionRecord>,
     topics: Vec<TopicRights>,
-    compiled: OnceLock<HashMap<String, HostRights>>,
+    /// By virtual host: its position in `permissions`, and its expressions. Each host is compiled separately, because a
+    /// user may have a thousand.
+    compiled: OnceLock<HashMap<String, (usize, OnceLock<HostRights>)>>,
 }
 
 /// What a declared user may do on one virtual host.
@@ -76,12 +78,14 @@ impl Rights {
 
     /// Returns the user's rights on `host`, or `None` if it has no access.
     pub fn on(&self, host: &str) -> Option<&HostRights> {
-        self.compiled.get_or_init(|| self.compile()).get(host)
+        let (at, compiled) = self.compiled.get_or_init(|| self.index()).get(host)?;
+        let permission = self.permissions.get(*at)?;
+        Some(compiled.get_or_init(|| HostRights::of(permission)))
     }
 
-    fn compile(&self) -> HashMap<String, HostRights> {
-        let permissions = self.permissions.iter();
-        permissions.map(|permission| (permission.virtual_host.clone(), HostRights::of(permission))).collect()
+    fn index(&self) -> HashMap<String, (usize, OnceLock<HostRights>)> {
+        let permissions = self.permissions.iter().enumerate();
+        permissions.map(|(at, permission)| (permission.virtual_host.clone(), (at, OnceLock::new()))).collect()
     }
 }
 
@@ -124,5 +128,12 @@ mod tests {
         // The default exchange has a name in permissions; a queue without one has none.
         assert!(host.allow(Permission::Write, Kind::Exchange, ""));
         assert!(!host.allow(Permission::Write, Kind::Queue, ""));
+    }
+
+    #[test]
+    fn only_the_virtual_host_that_is_used_is_compiled() {
+        let rights = Rights::of(vec![PermissionRecord::full("a"), PermissionRecord::full("b")]);
+        assert!(rights.on("b").is_some() && rights.on("c").is_none());
+        assert!(rights.compiled.get().unwrap()["a"].1.get().is_none());
     }
 }

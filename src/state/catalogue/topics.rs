@@ -166,6 +166,21 @@ impl Catalogue {
         Some(owner.clone())
     }
 
+    /// Returns the topic of this name, if a resource owns it.
+    pub fn owned_topic(&self, host: &str, name: &str) -> Option<&TopicSpec> {
+        let record = self.records.topics.get(&(host.to_owned(), name.to_owned()))?;
+        Some(&record.spec).filter(|spec| !spec.owner_uid.is_empty())
+    }
+
+    /// Returns the owned topic that declares an existing queue or partition.
+    pub fn topic_of_queue(&self, host: &str, name: &str) -> Option<&TopicSpec> {
+        if self.keeps_as_its_topic(host, name) {
+            return self.owned_topic(host, crate::logs::partition_named(name)?.0);
+        }
+        self.queue(host, name).filter(|queue| self.fits_a_topic(queue))?;
+        self.comparisons.declaring(host, name).find_map(|topic| self.owned_topic(host, topic))
+    }
+
     /// Returns the topic's current queues that the declaration `topic` omits.
     pub fn left_out(&self, topic: &TopicSpec) -> Vec<String> {
         let key = (topic.virtual_host.clone(), topic.name.clone());

@@ -7,6 +7,7 @@ use super::{
     apply::{denied, no_virtual_host},
     command::{Answer, Command, Denied, KindName},
     records::{BindingRecord, QueueRecord},
+    texts, user_edits,
 };
 
 impl Catalogue {
@@ -51,6 +52,10 @@ impl Catalogue {
             Command::PutVirtualHost { name, settings } => self.unless_host_changes(name, *settings),
             Command::DeleteVirtualHost { name } => self.unless_host_goes(name),
             Command::SetManaged(managed) => self.unless_managed_changes(managed),
+            Command::EditUser { name, number, edit } => user_edits::unless_changed(self, name, *number, edit),
+            Command::EditVirtualHost { name, edit } => self.unless_host_is_edited(name, edit),
+            Command::PutPolicyWithText { policy, text } => texts::unless_policy_changes(self, policy, text.as_deref()),
+            Command::SetText { key, text } => texts::unless_changed(self, key, text.as_deref()),
             _ => None,
         }
     }

@@ -129,6 +129,28 @@ impl Catalogue {
         self.users.by_name.get(name).map(|user| &user.spec)
     }
 
+    /// Returns the tags that a user was declared with.
+    pub fn user_tags(&self, name: &str) -> &[String] {
+        self.extensions.tags.get(name).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Checks that neither a resource nor the cluster itself owns a user.
+    ///
+    /// # Errors
+    ///
+    /// A sentence that names the owner.
+    pub fn check_user_is_unowned(&self, name: &str) -> Result<(), String> {
+        match self.declared_user(name) {
+            Some(spec) if !spec.owner_uid.is_empty() => {
+                Err(format!("user '{name}' is declared by User {}; change it there", spec.owner_name))
+            }
+            None if self.records.users.contains_key(name) => Err(format!(
+                "user '{name}' is the default user of the MessageQueue; change its Secret, or create another user"
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Creates a user that may do everything, or changes its password.
     pub(crate) fn put_user(&mut self, name: String, user: UserRecord) -> Answer {
         if let Some(declared) = self.declared_user(&name) {
@@ -144,6 +166,7 @@ impl Catalogue {
         for (name, user) in users {
             self.users.by_name.remove(&name);
             self.extensions.users.remove(&name);
+            self.extensions.tags.remove(&name);
             self.user_index.rights.remove(&name);
             self.records.users.insert(name, user);
         }
@@ -186,7 +209,13 @@ impl Catalogue {
     }
 
     /// Creates or updates a user from `spec`. Without a hash, the user keeps its password.
-    pub(crate) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>, limits: UserLimits) -> Answer {
+    pub(crate) fn declare_user(
+        &mut self,
+        spec: UserSpec,
+        password_hash: Option<String>,
+        limits: UserLimits,
+        tags: Vec<String>,
+    ) -> Answer {
         let before = self.users.by_name.get(&spec.name);
         if let Some(before) = before {
             let owner = &before.spec;
@@ -215,6 +244,11 @@ impl Catalogue {
         self.users.last = self.users.last.max(number);
         self.records.users.insert(spec.name.clone(), UserRecord { password_hash, loopback_only: false });
         self.user_index.rights.insert(spec.name.clone(), rights_of(&spec, &limits));
+        if tags.is_empty() {
+            self.extensions.tags.remove(&spec.name);
+        } else {
+            self.extensions.tags.insert(spec.name.clone(), tags);
+        }
         if limits == UserLimits::default() {
             self.extensions.users.remove(&spec.name);
         } else {
@@ -245,6 +279,7 @@ impl Catalogue {
         if delete {
             self.users.by_name.remove(name);
             self.extensions.users.remove(name);
+            self.extensions.tags.remove(name);
             self.records.users.remove(name);
             self.user_index.rights.remove(name);
             self.user_index.version += 1;

@@ -16,11 +16,13 @@
 //! | `ctl/` | [`ctl::run`]: one call, one answer as a table |
 //! | `dev/` | [`dev::run`]: the cluster of a YAML file, until it is stopped |
 //! | `mq/` | [`mq::run`]: what is typed as `kubectl mq` |
+//! | `escaped.rs` | percent-encoding for URLs |
 //! | `table.rs` | rows of text as aligned columns |
 //! | `told.rs` | an error and its causes as one sentence |
 
 pub mod ctl;
 pub mod dev;
+mod escaped;
 pub mod mq;
 mod table;
 mod told;

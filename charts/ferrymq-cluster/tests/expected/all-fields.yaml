@@ -198,6 +198,8 @@ spec:
     virtualHost: accounts
     write: ^ledger\.booking$
   - read: .*
+  tags:
+  - monitoring
   topicPermissions:
   - exchange: ledger.booking
     read: .*

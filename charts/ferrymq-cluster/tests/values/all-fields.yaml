@@ -111,6 +111,7 @@ users:
     permissions:
       - {virtualHost: accounts, configure: "", write: "^ledger\\.booking$", read: "^(payments|refunds)$"}
       - {read: .*}
+    tags: [monitoring]
     topicPermissions:
       - {virtualHost: accounts, exchange: ledger.booking, write: "^{username}", read: .*}
     limits: {maxConnections: 20, maxChannels: 200}

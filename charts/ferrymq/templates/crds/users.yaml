@@ -153,6 +153,16 @@ spec:
                   x-kubernetes-list-map-keys:
                     - virtualHost
                   x-kubernetes-list-type: map
+                tags:
+                  description: "What it may do in the management API and the console: `management`, `policymaker`, `monitoring`, `administrator`.\nDefault: it cannot use them."
+                  items:
+                    maxLength: 63
+                    type: string
+                  maxItems: 16
+                  type: array
+                  x-kubernetes-validations:
+                    - message: a tag must be management, policymaker, monitoring or administrator
+                      rule: "self.all(t, t in ['management', 'policymaker', 'monitoring', 'administrator'])"
                 topicPermissions:
                   description: "The routing keys that it may use, by topic exchange. They narrow `permissions`: an exchange that is not named here takes\nevery key."
                   items:

@@ -1985,6 +1985,62 @@ spec:
       for: 1h
       labels:
         severity: warning
+    - alert: FerryMQUnconsumed
+      annotations:
+        description: '{{ $value }} queues hold messages that nobody consumes.'
+        runbook_url: https://runbooks.example/ferrymq#queues-without-consumers
+        summary: Queues of {{ $labels.namespace }}/{{ $labels.messagequeue }} have messages
+          and no consumer
+      expr: sum by (namespace, messagequeue) (ferrymq_queues_unconsumed) > 0
+      for: 15m
+      labels:
+        severity: warning
+    - alert: FerryMQConsumersStuck
+      annotations:
+        description: The consumers of {{ $value }} queues hold all that their prefetch
+          allows, and settle nothing.
+        runbook_url: https://runbooks.example/ferrymq#consumers-that-are-stuck
+        summary: Consumers of {{ $labels.namespace }}/{{ $labels.messagequeue }} are
+          stuck
+      expr: sum by (namespace, messagequeue) (ferrymq_queues_stuck) > 0
+      for: 5m
+      labels:
+        severity: warning
+    - alert: FerryMQDeadLetters
+      annotations:
+        description: Messages were rejected or reached their delivery limit. They were
+          dead-lettered, or dropped if their queue has no dead-letter exchange.
+        runbook_url: https://runbooks.example/ferrymq#dead-letters
+        summary: Consumers of {{ $labels.namespace }}/{{ $labels.messagequeue }} have
+          given up on messages
+      expr: sum by (namespace, messagequeue) (increase(ferrymq_messages_died_total{reason=~"rejected|delivery_limit"}[10m]))
+        > 0
+      for: 0m
+      labels:
+        severity: warning
+    - alert: FerryMQLoginsRefused
+      annotations:
+        description: More than one login a second is refused. A client has an old password,
+          or somebody is guessing.
+        runbook_url: https://runbooks.example/ferrymq#many-logins-are-refused
+        summary: '{{ $labels.namespace }}/{{ $labels.messagequeue }} refuses many logins'
+      expr: sum by (namespace, messagequeue) (rate(ferrymq_logins_refused_total[5m]))
+        > 1
+      for: 10m
+      labels:
+        severity: warning
+    - alert: FerryMQCertificateEnds
+      annotations:
+        description: The certificate for the {{ $labels.purpose }} has {{ $value | humanizeDuration
+          }} left.
+        runbook_url: https://runbooks.example/ferrymq#a-certificate-that-expires-soon
+        summary: A certificate of {{ $labels.namespace }}/{{ $labels.messagequeue }}
+          expires within a week
+      expr: min by (namespace, messagequeue, purpose) (ferrymq_certificate_expiry_seconds)
+        - time() < 604800
+      for: 1h
+      labels:
+        severity: warning
   - name: ferrymq.operator
     rules:
     - alert: FerryMQClusterStalled

@@ -235,7 +235,12 @@ async fn publishers_wait_while_too_much_has_not_taken_effect() {
 }
 
 fn publisher() -> Arc<Publisher> {
-    Arc::new(Publisher { virtual_host: VirtualHostName::root(), events: Weak::new(), room: Semaphore::new(0) })
+    Arc::new(Publisher {
+        virtual_host: VirtualHostName::root(),
+        events: Weak::new(),
+        room: Semaphore::new(0),
+        reroutes: true,
+    })
 }
 
 /// The bytes that count for each message of one byte, by how many are taken while nobody leads. Each has these waiters.

@@ -1,6 +1,6 @@
 //! The leader takes single messages for gets.
 
-use ferrymq_queue::{ConsumerKey, Location, QueueId};
+use ferrymq_queue::{ConsumerKey, Dispatcher, Location, QueueId};
 
 use super::{Lost, ShardState, find};
 use crate::link::GetReply;
@@ -64,5 +64,14 @@ impl ShardState {
         let dispatcher = lead.dispatchers.get_mut(&queue)?;
         let taken = dispatcher.taken(get).filter(|taken| dispatcher.holder_gone(*taken))?;
         Some(Lost { node: get.node, term: lead.term, held: vec![(queue, vec![taken])] })
+    }
+
+    /// Whether a message is ready. Returns `None` if this replica does not lead, or does not know the unsettled messages yet.
+    pub(crate) fn is_ready(&self, id: QueueId, message: u64) -> Option<bool> {
+        let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
+        Some(self.machine.queue(id).is_some_and(|queue| match lead.dispatchers.get(&id) {
+            Some(dispatcher) => dispatcher.is_ready(queue, message),
+            None => Dispatcher::default().is_ready(queue, message),
+        }))
     }
 }

@@ -4,6 +4,7 @@ mod backlog;
 mod cut_off;
 mod locking;
 mod lost_answers;
+mod meter;
 mod pacing;
 mod purging;
 mod rules;

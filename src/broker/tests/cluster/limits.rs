@@ -23,6 +23,7 @@ async fn declare_clerk(cluster: &Cluster, limits: UserLimits) {
             password_version: "1".into(),
             permissions: vec![permission.clone()],
             limits: limits.clone(),
+            tags: Vec::new(),
         };
         node.declare_user(user, None).await.unwrap();
     }

@@ -30,6 +30,7 @@ use tokio::net::TcpListener;
 
 mod absence;
 mod backups;
+mod browsing;
 mod cut_off;
 mod damage;
 mod deleting;

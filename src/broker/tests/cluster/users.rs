@@ -20,6 +20,7 @@ pub(super) fn reader(owner: &str, password: &str) -> User {
         password_version: format!("of {password}"),
         permissions: vec![permission("", "", "^orders\\.")],
         limits: Default::default(),
+        tags: Vec::new(),
     }
 }
 

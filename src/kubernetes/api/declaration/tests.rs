@@ -118,3 +118,9 @@ fn a_user_has_limits_and_one_topic_permission_for_each_exchange() {
     assert_eq!(twice.unwrap_err(), "spec.topicPermissions[1].exchange");
     assert_eq!(request("User", "limits: {maxConnections: -1}").unwrap_err(), "spec.limits.maxConnections");
 }
+
+#[test]
+fn tags_are_sent_sorted_and_once() {
+    let user = request("User", "tags: [policymaker, monitoring, policymaker]").unwrap();
+    assert_eq!(user["tags"], json!(["monitoring", "policymaker"]));
+}

@@ -283,6 +283,7 @@ async fn a_user_that_is_back_with_the_volumes_is_removed_though_the_brokers_were
                 password_version: "1".to_owned(),
                 permissions: Vec::new(),
                 restrictions: Default::default(),
+                tags: Vec::new(),
             };
             broker.lock().unwrap().0.push(UserView { name: "billing".to_owned(), declared: Some(declared) });
             server.keep(path, pod);
@@ -383,6 +384,7 @@ async fn who_is_to_be_shut_out_is_also_while_the_spec_cannot_be() {
             password_version: "1".to_owned(),
             permissions: Vec::new(),
             restrictions: Default::default(),
+            tags: Vec::new(),
         };
         broker.lock().unwrap().0.push(UserView { name: "billing".to_owned(), declared: Some(declared) });
         sleep(31 * MINUTE).await;

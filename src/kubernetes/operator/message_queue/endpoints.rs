@@ -43,10 +43,11 @@ pub(crate) fn of(cluster: &Cluster, observed: &Observed, brokers: u32) -> Vec<En
 pub(crate) fn as_told(mut cluster: Cluster, resource: &MessageQueue) -> Cluster {
     let listener = |endpoint: &Endpoint| {
         // Only validation can construct a listener, so clone one.
-        let mut listener = cluster.listeners.first()?.clone();
+        let same = cluster.listeners.iter().find(|listener| listener.name == endpoint.name);
+        let mut listener = same.or(cluster.listeners.first())?.clone();
         listener.name.clone_from(&endpoint.name);
         listener.port = endpoint.address.rsplit_once(':')?.1.parse().ok()?;
-        listener.tls = endpoint.protocol != listener.protocol.as_str();
+        listener.set_scheme(&endpoint.protocol);
         (listener.exposure, listener.from) = (None, Vec::new());
         Some(listener)
     };
@@ -198,5 +199,19 @@ mod tests {
         let addresses: Vec<_> = brokers.iter().map(|broker| broker.address.as_str()).collect();
         assert_eq!(addresses, ["orders-ext0-amqp.shop.svc:5672", "orders-ext1-amqp.shop.svc:5672"]);
         assert_eq!(judge(&cluster, &Observed::default(), 2).status, Some(true));
+    }
+
+    #[test]
+    fn http_endpoints_are_not_taken_for_amqp_after_they_left_the_spec() {
+        let before = cluster(
+            "{storage: {size: 1Gi}, tls: {}, listeners: [{name: web, protocol: management, port: 15671, tls: true}, \
+             {name: amqp, protocol: amqp, port: 5672}, {name: scrape, protocol: prometheus, port: 15692}]}",
+        );
+        let spec = "{storage: {size: 1Gi}}";
+        let mut resource = resource(spec);
+        resource.status.get_or_insert_default().endpoints = of(&before, &Observed::default(), 3);
+        assert_eq!(as_told(before.clone(), &resource).listeners, before.listeners);
+        let schemes: Vec<_> = as_told(cluster(spec), &resource).listeners.iter().map(ListenerPort::scheme).collect();
+        assert_eq!(schemes, ["https", "amqp", "http"]);
     }
 }

@@ -6,7 +6,7 @@
 //! namespace. So a recipe is trusted only if it is signed with the cluster's token.
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
-use ferrymq_api::{Cluster, ListenerPort};
+use ferrymq_api::{Cluster, ListenerPort, ListenerProtocol};
 use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodSpec, PodTemplateSpec};
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -160,14 +160,14 @@ pub(crate) fn shared(before: Option<&Recipe>, trial: Option<&Trial>, observed: &
     file.clone().filter(|_| is_read)
 }
 
-/// Derives listeners from the ports of `template`. The Service says whether they use TLS. Access rules come from the
+/// Derives listeners from the ports of `template`. The Service says what they speak. Access rules come from the
 /// spec's listener of the same name, or else its first one.
 fn of_ports(cluster: &Cluster, template: &PodTemplateSpec, observed: &Observed) -> Vec<ListenerPort> {
     let service = observed.objects.get(&(Kind::Service, names::client_service(&cluster.name)));
     let led_to = service.and_then(|service| service.data.pointer("/spec/ports")?.as_array());
-    let speaks_tls = |name: &str| {
+    let scheme = |name: &str| {
         let mut ports = led_to.into_iter().flatten();
-        ports.any(|port| port["name"] == name && port["appProtocol"] == "amqps")
+        ports.find(|port| port["name"] == name).and_then(|port| port["appProtocol"].as_str())
     };
     let containers = template.spec.iter().flat_map(|spec| &spec.containers).filter(|it| it.name == "broker");
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
@@ -177,7 +177,8 @@ fn of_ports(cluster: &Cluster, template: &PodTemplateSpec, observed: &Observed) 
         let mut listener = same.or_else(|| cluster.listeners.first())?.clone();
         listener.name = name.to_owned();
         listener.port = u16::try_from(port.container_port).ok()?;
-        listener.tls = speaks_tls(name);
+        let is_http = same.is_some_and(|same| same.protocol != ListenerProtocol::Amqp);
+        listener.set_scheme(scheme(name).unwrap_or(if is_http { "http" } else { "amqp" }));
         if same.is_none() {
             listener.exposure = None;
         }
@@ -222,7 +223,7 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
 /// Selects which of the previous listeners and the spec's listeners to route to.
 fn old_and_new(cluster: &Cluster, before: &Recipe, observed: &Observed) -> Vec<ListenerPort> {
     let is_same = |one: &ListenerPort, other: &ListenerPort| {
-        (&one.name, one.port, one.tls) == (&other.name, other.port, other.tls)
+        (&one.name, one.protocol, one.port, one.tls) == (&other.name, other.protocol, other.port, other.tls)
     };
     // Access rules and exposure follow the current spec, because they need no restart.
     let of_spec = |old: &ListenerPort| {

@@ -109,8 +109,12 @@ async fn declare_whole(user: &CheckedUser, link: &UserLink, declare: &Declare) -
         }
     }
     let view = declare_user(user, link, declare).await.map_err(|error| refused(user, &error))?;
-    let taken = view.declared.map(|declared| declared.restrictions).unwrap_or_default();
-    if taken == *restrictions { Ok(()) } else { Err(Plan::BrokersTooOld) }
+    let (taken, tags) = view.declared.map(|declared| (declared.restrictions, declared.tags)).unwrap_or_default();
+    if taken != *restrictions {
+        return Err(Plan::BrokersTooOld);
+    }
+    // Tags only add rights, so the rest of the declaration may be in force without them.
+    if tags == declare.declaration.tags { Ok(()) } else { Err(Plan::TagsIgnored) }
 }
 
 async fn declare_user(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<UserView, CallError> {
@@ -254,6 +258,7 @@ mod tests {
             password_version: "u/1".to_owned(),
             permissions: Vec::new(),
             restrictions: Default::default(),
+            tags: Vec::new(),
         };
         let declare = Declare { declaration, why: Why::New, stale_owner: Some("gone".to_owned()), then: Plan::Settled };
         let outcome = declare_user(&user("{cluster: orders}"), &link, &declare).await;
@@ -291,6 +296,7 @@ mod tests {
                 password_version: version.to_owned(),
                 permissions: Vec::new(),
                 restrictions: Default::default(),
+                tags: Vec::new(),
             };
             let observed = Observed {
                 cluster: formed(),
@@ -339,6 +345,30 @@ mod tests {
                 then: Plan::Settled,
             };
             assert!(declare_whole(&user, &link, &declare).await.err() == is_old.then_some(Plan::BrokersTooOld));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_user_is_not_settled_by_brokers_that_ignore_its_tags() {
+        let user = user("{cluster: orders, tags: [monitoring]}");
+        for is_old in [true, false] {
+            let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let body = match call.route {
+                    routes::CATALOGUE => json!({"entry": 1}),
+                    _ => {
+                        let mut told: UserDeclaration = serde_json::from_slice(&call.body).unwrap();
+                        if is_old {
+                            told.tags.clear();
+                        }
+                        json!({"name": told.name, "declared": told.declared()})
+                    }
+                };
+                Box::pin(std::future::ready(Some((StatusCode::OK, Bytes::from(body.to_string())))))
+            });
+            let link = UserLink { client: UserLink::to_nobody().client.answered_by(broker), has_too_many: false };
+            let declaration = user.declaration("secret", "1");
+            let declare = Declare { declaration, why: Why::New, stale_owner: None, then: Plan::Settled };
+            assert!(declare_whole(&user, &link, &declare).await.err() == is_old.then_some(Plan::TagsIgnored));
         }
     }
 }

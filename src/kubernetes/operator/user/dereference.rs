@@ -272,6 +272,7 @@ mod tests {
             password_version: "1".to_owned(),
             permissions: Vec::new(),
             restrictions: Default::default(),
+            tags: Vec::new(),
         };
         let mut view = UserView { name: "billing".to_owned(), declared: Some(declared) };
         assert_eq!(rival(&user(spec), None, &context).as_deref(), Some("shop/waited"));

@@ -130,9 +130,10 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     Ok(if outcome.is_settled() { rest } else { Step::Waits })
 }
 
-/// Returns the user without its permissions and limits, if the rest is valid.
+/// Returns the user without its permissions, tags and limits, if the rest is valid.
 fn without_permissions(resource: &User) -> Option<CheckedUser> {
     let mut named = resource.clone();
+    named.spec.tags.clear();
     named.spec.permissions.clear();
     (named.spec.topic_permissions, named.spec.limits) = (Vec::new(), None);
     CheckedUser::check(&named).ok()
@@ -147,6 +148,7 @@ async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileErr
     // The password works until the brokers are informed, even if the spec has become invalid since the user was
     // declared. Its cluster and name are unchanged.
     let mut named = resource.clone();
+    named.spec.tags.clear();
     (named.spec.permissions, named.spec.password_secret) = (Vec::new(), None);
     (named.spec.topic_permissions, named.spec.limits) = (Vec::new(), None);
     if let Ok(user) = CheckedUser::check(&named) {

@@ -131,6 +131,7 @@ mod tests {
             password_version: "u/1".to_owned(),
             permissions: Vec::new(),
             restrictions: Default::default(),
+            tags: Vec::new(),
         };
         UserView { name: name.to_owned(), declared: Some(declared) }
     }

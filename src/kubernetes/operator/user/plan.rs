@@ -46,6 +46,8 @@ pub(crate) enum Plan {
     VirtualHostNotFound(String),
     /// The brokers do not know topic permissions and limits.
     BrokersTooOld,
+    /// The brokers do not support tags, and have applied everything else.
+    TagsIgnored,
     /// Nothing is changed while the cluster is paused. The flag says whether the broker already matches the spec.
     Paused(bool),
     /// The Secret for its clients is to be written.
@@ -196,7 +198,8 @@ fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan
     let mut declaration = declaration(user, &kept);
     let permitted = withheld::without_additions(&declaration.permissions, &declared.permissions);
     let restricted = withheld::still_restricted(&declaration.restrictions, &declared.restrictions);
-    if (permitted != declaration.permissions || restricted != declaration.restrictions)
+    declaration.tags.retain(|tag| declared.tags.contains(tag));
+    if (permitted != declaration.permissions || declaration.tags != user.tags || restricted != declaration.restrictions)
         && let Plan::PasswordMissing(why)
         | Plan::NameTaken(why)
         | Plan::ClusterNotReady(why)
@@ -229,12 +232,15 @@ pub(crate) fn only_password(
     is_due.then(|| UserDeclaration {
         permissions: declared.permissions.clone(),
         restrictions: declared.restrictions.clone(),
+        tags: declared.tags.clone(),
         ..refused.clone()
     })
 }
 
 fn changes_rights(declaration: &UserDeclaration, declared: &UserDeclared) -> bool {
-    declaration.permissions != declared.permissions || declaration.restrictions != declared.restrictions
+    declaration.permissions != declared.permissions
+        || declaration.restrictions != declared.restrictions
+        || declaration.tags != declared.tags
 }
 
 /// Turns a missing virtual host into a wait if the cluster's spec names it: resources that are applied together arrive
@@ -264,6 +270,7 @@ pub(crate) fn as_permitted(user: &CheckedUser, observed: &Observed) -> Option<Ch
     let mut permitted = user.clone();
     permitted.permissions = declared.permissions.iter().map(permission).collect();
     permitted.restrictions = declared.restrictions.clone();
+    permitted.tags.clone_from(&declared.tags);
     Some(permitted)
 }
 

@@ -11,6 +11,9 @@ type ConditionDraft = (ConditionType, Option<bool>, Reason, String);
 const TOO_OLD: &str = "the brokers do not know topicPermissions and limits, so a new user is not made, and one that exists keeps \
     all permissions of before; upgrade the brokers, see UpdateComplete of the MessageQueue";
 
+const TAGS_IGNORED: &str = "the brokers do not know tags, so the user has its password and permissions, but no tags; \
+    upgrade the brokers, see UpdateComplete of the MessageQueue";
+
 /// Writes the status if it has changed. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &User,
@@ -55,7 +58,9 @@ fn of(resource: &User, user: Option<&CheckedUser>, plan: &Plan) -> UserStatus {
         .map(|(kind, status, reason, message)| condition(&before.conditions, kind, status, reason, message, generation))
         .collect();
     let binding = match (plan, user) {
-        (Plan::Settled, Some(user)) => Some(Binding { name: names::user_secret(&user.cluster, &user.resource) }),
+        (Plan::Settled | Plan::TagsIgnored, Some(user)) => {
+            Some(Binding { name: names::user_secret(&user.cluster, &user.resource) })
+        }
         _ => before.binding,
     };
     UserStatus { observed_generation: generation, binding, conditions }
@@ -72,6 +77,7 @@ fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<ConditionDraft> {
         Plan::ClusterGoing(why) => waiting(Reason::ClusterGoing, why),
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
         Plan::BrokersTooOld => waiting(Reason::BrokersTooOld, TOO_OLD),
+        Plan::TagsIgnored => waiting(Reason::BrokersTooOld, TAGS_IGNORED),
         Plan::WriteBinding(_) => waiting(Reason::Progressing, "its Secret is being written"),
         Plan::BindingRefused(trouble) if trouble.stalls => stuck(trouble.reason, &trouble.message),
         Plan::BindingRefused(trouble) => waiting(trouble.reason, &trouble.message),
@@ -104,7 +110,7 @@ fn waiting(reason: Reason, why: &str) -> Vec<ConditionDraft> {
 
 fn settled(user: Option<&CheckedUser>, reason: Reason, why: &str) -> Vec<ConditionDraft> {
     let ready = match user {
-        Some(user) if user.permissions.is_empty() => {
+        Some(user) if user.permissions.is_empty() && user.tags.is_empty() => {
             format!("user {} can log in, and may do nothing: the spec has no permissions", user.name)
         }
         Some(user) => format!("user {} can log in", user.name),

@@ -7,7 +7,7 @@ use ferrymq_admin_api::{Permission, Restrictions, TopicPermission};
 
 /// What the status says while something is withheld.
 pub(super) const SENTENCE: &str = "so long the brokers keep the password of before, and the user gets no new virtual host, no \
-                                   expression where it had none, and no .*, and keeps topic permissions that were taken out; \
+                                   new tag, no expression where it had none, and no .*, and keeps topic permissions that were taken out; \
                                    other changes of its permissions count at once";
 
 /// The expression that allows every name.

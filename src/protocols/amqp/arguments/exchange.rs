@@ -5,7 +5,8 @@ use ferrymq_core::{ExchangeKind, ExchangeName, UnknownExchangeKind};
 use super::Arguments;
 use crate::{codec::Value, fault::Exception};
 
-const DELAYED: &str = "x-delayed-message";
+/// The type of an exchange that delays messages.
+pub(crate) const DELAYED: &str = "x-delayed-message";
 
 /// What the type and the arguments of an exchange ask for.
 pub(crate) struct ExchangeArguments {

@@ -1,10 +1,10 @@
 //! Arguments of bindings and headers of messages, in the form in which a headers exchange compares them.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use ferrymq_core::{HeaderValue, Headers, Properties, PropertyFormat};
 
 use super::number;
-use crate::codec::{self, Table, Value, Writer};
+use crate::codec::{self, Reader, Table, Value, Writer};
 
 /// Returns the headers of a message: the [`HeaderReader`](ferrymq_core::HeaderReader) of this protocol.
 #[must_use]
@@ -22,6 +22,22 @@ pub(crate) fn of_table(table: &Table) -> Headers {
         headers.entry(name.to_string()).or_insert_with(|| comparable(value));
     }
     headers
+}
+
+/// Returns a table that [`of_table`] converts to `headers`.
+pub(crate) fn to_table(headers: &Headers) -> Table {
+    let value = |value: &HeaderValue| match value {
+        HeaderValue::Void => Value::Void,
+        HeaderValue::Boolean(value) => Value::Boolean(*value),
+        HeaderValue::Integer(number) => Value::I64(*number),
+        HeaderValue::Float(bits) => Value::F64(f64::from_bits(*bits)),
+        HeaderValue::Text(bytes) => Value::LongString(Bytes::copy_from_slice(bytes)),
+        HeaderValue::Other(encoded) => {
+            let encoded = Bytes::copy_from_slice(encoded);
+            Value::read(&mut Reader::new(&encoded), 0).unwrap_or(Value::ByteArray(encoded))
+        }
+    };
+    Table(headers.iter().map(|(name, header)| (name.as_str().into(), value(header))).collect())
 }
 
 fn comparable(value: &Value) -> HeaderValue {

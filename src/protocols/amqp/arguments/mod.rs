@@ -32,7 +32,11 @@ pub(crate) mod ttl;
 
 use ferrymq_core::{ExchangeName, Kind, LogDeclaration, QueueAttributes};
 
-pub(crate) use self::{consumers::of_consumer, exchange::of_exchange, stream::Keys};
+pub(crate) use self::{
+    consumers::of_consumer,
+    exchange::{DELAYED, of_exchange},
+    stream::{Keys, span_text},
+};
 use crate::{
     codec::{Table, Value},
     fault::Exception,

@@ -20,6 +20,10 @@ const MOST_KEYS: usize = 256;
 /// The maximum total size of those keys, in bytes.
 const MOST_KEY_BYTES: usize = 16 * 1024;
 
+const DAY: u64 = 24 * 60 * 60;
+/// The units of a span of time with their seconds, the shortest first.
+const UNITS: [(&str, u64); 6] = [("s", 1), ("m", 60), ("h", 60 * 60), ("D", DAY), ("M", 30 * DAY), ("Y", 365 * DAY)];
+
 /// Reads the retention of a stream.
 pub(super) fn of_log(arguments: &Table) -> Result<LogDeclaration, Exception> {
     let age = arguments.get("x-max-age").map(|value| {
@@ -35,19 +39,18 @@ pub(super) fn of_log(arguments: &Table) -> Result<LogDeclaration, Exception> {
 
 /// A span of time as RabbitMQ writes it: a whole number, and a unit.
 fn span(text: &str) -> Option<Duration> {
-    const DAY: u64 = 24 * 60 * 60;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let seconds = match unit {
-        "Y" => 365 * DAY,
-        "M" => 30 * DAY,
-        "D" => DAY,
-        "h" => 60 * 60,
-        "m" => 60,
-        "s" => 1,
-        _ => return None,
-    };
+    let (_, seconds) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
     let number = number.bytes().all(|byte| byte.is_ascii_digit()).then(|| number.parse::<u64>().ok())??;
     number.checked_mul(seconds).map(Duration::from_secs)
+}
+
+/// Writes a span, rounded up to seconds. It avoids months and years, whose lengths a reader would have to guess.
+pub(crate) fn span_text(span: Duration) -> String {
+    let total = span.as_secs().saturating_add(u64::from(span.subsec_nanos() > 0));
+    let fitting = UNITS.into_iter().rfind(|(_, seconds)| *seconds <= DAY && total.is_multiple_of(*seconds));
+    let (unit, seconds) = fitting.unwrap_or(("s", 1));
+    format!("{}{unit}", total / seconds)
 }
 
 /// The keys of the messages that a consumer of a log wants.

@@ -33,6 +33,7 @@ pub use frame::{
 pub(crate) use frame::{announced_bytes, announced_frame, begin_frame, end_frame, put_body_start};
 pub use method::*;
 pub use reader::Reader;
+pub(crate) use table::deeper;
 pub use table::{MAX_DEPTH, Table, Value};
 pub use writer::Writer;
 

@@ -107,7 +107,7 @@ impl Value {
         }
     }
 
-    fn read(reader: &mut Reader<'_>, depth: usize) -> Result<Self, DecodeError> {
+    pub(crate) fn read(reader: &mut Reader<'_>, depth: usize) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             b't' => Self::Boolean(reader.u8()? != 0),
             b'b' => Self::I8(reader.u8()?.cast_signed()),
@@ -291,7 +291,8 @@ fn read_array(reader: &mut Reader<'_>, depth: usize) -> Result<Vec<Value>, Decod
     Ok(values)
 }
 
-fn deeper(depth: usize) -> Result<usize, DecodeError> {
+/// Returns the depth of what is nested in a value at `depth`.
+pub(crate) fn deeper(depth: usize) -> Result<usize, DecodeError> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(DecodeError::TooDeep) }
 }
 

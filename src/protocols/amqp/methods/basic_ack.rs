@@ -6,6 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     codec::{BasicAck, BasicNack, BasicReject},
     connection::Connection,
+    counts::MessageCounter,
     fault::Exception,
     unsettled::UnknownTag,
 };
@@ -59,6 +60,9 @@ fn settle<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let settled = before - unsettled.len();
     connection.channel(number)?.unsettled = unsettled;
     known.map_err(unknown)?;
+    if settlement == Settlement::Accept {
+        connection.peer.counted.add(MessageCounter::Acknowledged, settled);
+    }
     connection.settled(number, settled);
     connection.deliver_held(number);
     Ok(())

@@ -1,8 +1,9 @@
 //! `basic.consume`: section 1.8.3.3. `no-local` is ignored, as in RabbitMQ.
 
-use std::sync::Arc;
+use std::{num::NonZeroU16, sync::Arc};
 
 use ferrymq_core::{ByteString, ConsumerId, Refusal, Session, Subscription, Work};
+use ferrymq_overseer::ConsumerDetails;
 use tokio::io::{AsyncRead, AsyncWrite};
 use uuid::Uuid;
 
@@ -12,13 +13,15 @@ use crate::{
     codec::{BasicConsume, BasicConsumeOk, DIRECT_REPLY_TO},
     connection::Connection,
     fault::{Code, Exception, Stop},
-    replies,
+    json, replies,
 };
 
 /// The maximum number of consumers per connection, over all channels. Each uses memory here and on its queue's leader.
 const MOST_CONSUMERS: usize = 10_000;
 /// The approximate bytes per consumer, excluding its filter.
 const BYTES: u64 = 2048;
+/// The most that the register keeps of a consumer's arguments, in bytes.
+const KEPT_ARGUMENTS: usize = 256;
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
@@ -63,6 +66,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     channel.early = Some(Vec::new());
     let (no_ack, nowait, prefetch) = (method.no_ack, method.nowait, channel.prefetch);
     let (session, limit) = (connection.session, subscription.prefetch);
+    let (exclusive, arguments) = (method.exclusive, json::encoded(&method.arguments, KEPT_ARGUMENTS));
     let request = async move {
         let consumer = session.subscribe(subscription).await?;
         // Get the window now: the consumer may be gone by the time the answer is handled.
@@ -72,9 +76,20 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                            subscribed: Result<(ConsumerId, Arc<Room>), Refusal>| {
         // A cancel that arrived earlier found no consumer to mark.
         let is_cancelled = no_ack && connection.channels.has_cancel_behind(number, &tag);
-        let channel = connection.channel(number)?;
-        let early = channel.early.take().unwrap_or_default();
+        let early = connection.channel(number)?.early.take().unwrap_or_default();
         if let Ok((consumer, ref room)) = subscribed {
+            let registration = connection.peer.registration.add_consumer(ConsumerDetails {
+                id: consumer.0,
+                channel: number,
+                tag: tag.clone(),
+                queue: queue.clone(),
+                ack_required: !no_ack,
+                exclusive,
+                prefetch: prefetch.filter(|_| !no_ack).map_or(0, NonZeroU16::get),
+                timeout: asked.timeout.and_then(|timeout| u64::try_from(timeout.as_millis()).ok()),
+                arguments,
+            });
+            let channel = connection.channel(number)?;
             channel.by_tag.insert(tag.clone(), consumer);
             let known = Consumer {
                 tag: tag.clone(),
@@ -85,6 +100,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 prefetch,
                 timeout: asked.timeout,
                 room: Arc::clone(room),
+                registration,
             };
             channel.consumers.insert(consumer, known);
             if !no_ack && channel.is_paused {

@@ -6,6 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     codec::{BasicGet, BasicGetEmpty, BasicGetOk},
     connection::Connection,
+    counts::MessageCounter,
     fault::{Exception, Stop},
     unsettled::Sent,
 };
@@ -30,6 +31,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     got: Result<Option<Gotten>, Refusal>,
 ) -> Result<(), Stop> {
     let Some(gotten) = got.map_err(Exception::from)? else {
+        connection.peer.counted.add(MessageCounter::GetEmpty, 1);
         connection.send(number, BasicGetEmpty::default());
         return Ok(());
     };
@@ -44,12 +46,14 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let delivery_tag = connection.channel(number)?.next_delivery_tag();
     if !no_ack {
         let (position, since) = (connection.wire.position(), connection.timeouts.start());
+        let at = connection.timeouts.clock.seconds;
         connection.channel(number)?.unsettled.push(Sent {
             delivery_tag,
             id: delivery.id,
             consumer: None,
             position,
             since,
+            at,
         });
     }
     let answer = BasicGetOk {
@@ -59,6 +63,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         routing_key: delivery.message.routing_key.as_text().clone(),
         message_count: u32::try_from(gotten.remaining).unwrap_or(u32::MAX),
     };
+    connection.peer.counted.add(if no_ack { MessageCounter::GetAutoAck } else { MessageCounter::GetManualAck }, 1);
     connection.send(number, answer);
     connection.put_content(number, &delivery.message, None);
     connection.keep_until_written(delivery.memory);

@@ -10,6 +10,7 @@ use crate::{
     codec::{BasicPublish, BasicReturn, ContentHeader},
     connection::Connection,
     convert,
+    counts::MessageCounter,
     dispatch::PUBLISH,
     fault::{Code, Exception, Stop},
     methods::channel_class,
@@ -169,8 +170,15 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         if connection.has_waiting() { (kept(&properties), kept(&body)) } else { (properties, body) };
     let uncounted = ((properties.len() + body.len()) as u64).saturating_sub(gathered);
     let mandatory = publish.mandatory;
+    connection.peer.counted.add_body(body.len());
     let (replies, transaction) = match connection.channels.get(number) {
-        Some(channel) => (channel.replies.as_deref(), channel.transaction.as_deref_mut()),
+        Some(channel) => {
+            channel.listed.published += 1;
+            if let Some(counted) = &mut channel.counted {
+                counted.note_publish();
+            }
+            (channel.replies.as_deref(), channel.transaction.as_deref_mut())
+        }
         None => (None, None),
     };
     let reply_address = replies.map(|replies| &replies.address);
@@ -184,6 +192,7 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let before = connection.channels.published_before(number);
     let own = connection.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());
     let tag = own.map(|own| Tag { channel: number, sequence: before + own });
+    connection.peer.counted.add(MessageCounter::ReceivedToConfirm, usize::from(tag.is_some()));
     connection.clog.publishing_bytes += uncounted;
     connection.clog.whole_bytes += gathered;
     let published = move |connection: &mut Connection<'_, S, T>, published| {
@@ -217,6 +226,8 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 connection.report_confirms();
                 return_unroutable(connection, number, message);
             }
+            connection.peer.counted.add(MessageCounter::Dropped, usize::from(!mandatory));
+            connection.peer.counted.add(MessageCounter::Confirmed, usize::from(own.is_some()));
             Confirmation::Stored
         }
         // In confirm mode the client gets a nack, and may retry on the same channel.

@@ -9,6 +9,7 @@ use crate::{
     connection::Connection,
     counts::OpenChannel,
     fault::{Code, Exception, Stop},
+    listed::Listed,
 };
 
 /// The number of channels that every connection may open, regardless of others.
@@ -35,11 +36,12 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if let Err(refusal) = connection.session.open_channel() {
         return Err(refuse(&mut connection.channels, &refusal.to_string()));
     }
-    let _counted = Some(OpenChannel::new(&connection.settings.counts));
+    let counted = Some(OpenChannel::new(&connection.settings.counts));
     // If this open was queued behind a request, a close that arrived meanwhile found no channel to mark.
     let is_abandoned =
         connection.ended.is_some() || connection.wire.is_broken() || connection.channels.has_close_behind(number);
-    let channel = Channel { is_abandoned, _counted, _memory: memory, ..Channel::default() };
+    let listed = Listed::new(connection.peer.registration.add_channel(number));
+    let channel = Channel { is_abandoned, listed, counted, _memory: memory, ..Channel::default() };
     connection.channels.put(number, ChannelState::Open(Box::new(channel)));
     connection.share_anew();
     connection.send(number, ChannelOpenOk::default());

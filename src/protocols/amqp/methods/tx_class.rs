@@ -1,12 +1,13 @@
 //! The class `tx`: section 1.9. The broker hears nothing of a transaction before its commit.
 
-use ferrymq_core::{Committed, Refusal, Session, Transaction};
+use ferrymq_core::{Committed, Refusal, Session, Settlement, Transaction};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     channel::Channel,
     codec::{TxCommitOk, TxRollbackOk, TxSelectOk},
     connection::Connection,
+    counts::MessageCounter,
     fault::{Code, Exception, Stop},
     methods::basic_publish,
     transaction::OpenTransaction,
@@ -52,6 +53,7 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let channel = connection.channel(number)?;
     let OpenTransaction { publishes, mandatory, memory, .. } = take(channel)?;
     let mut settlements = channel.unsettled.begin_commit();
+    let acknowledged = settlements.iter().filter(|(_, settlement)| *settlement == Settlement::Accept).count();
     // Until the answer: a client that gives up meanwhile was kept waiting by the broker.
     channel.unsettled.is_excused = true;
     // Settlements of log deliveries do not change the log. They only return credit to its consumers.
@@ -68,9 +70,13 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         channel.unsettled.is_excused =
             committed.as_ref().is_err_and(|refusal| settled > 0 || matches!(refusal, Refusal::Precondition { .. }));
         let Committed { unroutable } = committed.map_err(not_committed)?;
+        let mut dropped = unroutable.len();
         for (_, message) in mandatory.into_iter().filter(|(position, _)| unroutable.binary_search(position).is_ok()) {
             basic_publish::return_unroutable(connection, number, message);
+            dropped -= 1;
         }
+        connection.peer.counted.add(MessageCounter::Dropped, dropped);
+        connection.peer.counted.add(MessageCounter::Acknowledged, acknowledged);
         drop(memory);
         connection.send(number, TxCommitOk {});
         connection.settled(number, settled);

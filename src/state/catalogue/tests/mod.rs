@@ -1,6 +1,7 @@
-//! Tests of level 9. Every command goes through its encoding, and is checked against a copy made of a snapshot.
+//! Tests of levels 9 and 10. Every command goes through its encoding, and is checked against a copy made of a snapshot.
 
 mod attributes;
+pub(crate) mod management;
 mod routing;
 mod settings;
 
@@ -189,7 +190,7 @@ fn user(host: &str, limits: UserLimits) -> Command {
         password_version: "1".into(),
         permissions,
     };
-    Command::declare_user(user, Some("hash".into()), limits)
+    Command::declare_user(user, Some("hash".into()), limits, Vec::new())
 }
 
 fn managed(hosts: &[&str], policies: Vec<Policy>) -> Command {

@@ -17,6 +17,7 @@ pub struct Arguments {
 
     /// Another place for the ports: clients from this port on, links from 10 above it, the admin API from 20 above it.
     /// Divisible by 10. Without it the first broker listens at the standard ports, and each further one at the next.
+    /// With it, the console and the metrics get any free ports, unless the file has listeners for them.
     #[arg(long, value_name = "PORT")]
     pub base_port: Option<u16>,
 }

@@ -1,6 +1,6 @@
 //! The brokers that run, and how all of them stop.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use ferrymq_admin_api::Configuration;
 use tokio::{
@@ -16,6 +16,8 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// The brokers that run.
 pub(super) struct Crew {
+    /// The bound addresses of the first broker's listeners, by name.
+    pub(super) addresses: Vec<(String, SocketAddr)>,
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     ended: mpsc::UnboundedReceiver<(u32, String)>,
@@ -30,7 +32,7 @@ impl Crew {
     pub(super) async fn start<L: Launch>(launch: &L, configurations: &[Configuration]) -> Result<Self, (u32, String)> {
         let (stop, stopping) = watch::channel(false);
         let (tell_ended, ended) = mpsc::unbounded_channel();
-        let mut crew = Self { tasks: JoinSet::new(), stop, ended };
+        let mut crew = Self { addresses: Vec::new(), tasks: JoinSet::new(), stop, ended };
         for (ordinal, configuration) in (0..).zip(configurations) {
             let mut broker = match launch.launch(configuration.clone(), ordinal).await {
                 Ok(broker) => broker,
@@ -39,6 +41,9 @@ impl Crew {
                     return Err((ordinal, why));
                 }
             };
+            if ordinal == 0 {
+                crew.addresses = broker.addresses();
+            }
             let (mut stopping, tell_ended) = (stopping.clone(), tell_ended.clone());
             crew.tasks.spawn(async move {
                 tokio::select! {

@@ -1,6 +1,6 @@
 //! The interface for starting brokers. Another crate implements it.
 
-use std::future::Future;
+use std::{future::Future, net::SocketAddr};
 
 use ferrymq_admin_api::Configuration;
 
@@ -23,6 +23,9 @@ pub trait Launch {
 
 /// A broker that runs.
 pub trait LaunchedBroker: Send + 'static {
+    /// Returns the name and the bound address of each listener.
+    fn addresses(&self) -> Vec<(String, SocketAddr)>;
+
     /// Waits until the broker exits by itself, and returns the reason. The future may be dropped and the call repeated.
     fn ended(&mut self) -> impl Future<Output = String> + Send;
 

@@ -16,6 +16,8 @@ pub(super) struct Ports {
     listeners: Vec<(String, u16)>,
     link: u16,
     admin: u16,
+    /// Whether a base port was given.
+    is_moved: bool,
     brokers: u32,
 }
 
@@ -88,6 +90,7 @@ impl Ports {
                 listeners: cluster.listeners.iter().map(|listener| (listener.name.clone(), listener.port)).collect(),
                 link: LINK,
                 admin: ADMIN,
+                is_moved: false,
                 brokers,
             },
             Some(base) if base % 10 == 0 && (1030..=most_base(count)).contains(&base) => {
@@ -97,6 +100,7 @@ impl Ports {
                     listeners: cluster.listeners.iter().map(|listener| listener.name.clone()).zip(bases).collect(),
                     link: base + 10,
                     admin: base + 20,
+                    is_moved: true,
                     brokers,
                 }
             }
@@ -110,6 +114,17 @@ impl Ports {
     pub(super) fn listener(&self, name: &str, ordinal: u32) -> String {
         let base = self.listeners.iter().find(|(listener, _)| listener == name).map_or(0, |(_, port)| *port);
         format!("127.0.0.1:{}", above(base, ordinal))
+    }
+
+    /// Address of a listener that the file does not ask for. The system chooses the port if the standard one is taken.
+    /// It also does with a base port, which means that the standard ports, and those after the block, belong to others.
+    pub(super) fn optional(&self, standard: u16, ordinal: u32) -> String {
+        let port = above(standard, ordinal);
+        // On macOS, binding the loopback succeeds beside a server that listens on all addresses, and takes its clients.
+        let is_free = !self.is_moved
+            && self.all("").all(|(own, _)| own != port)
+            && ["0.0.0.0", "127.0.0.1"].into_iter().all(|host| TcpListener::bind((host, port)).is_ok());
+        format!("127.0.0.1:{}", if is_free { port } else { 0 })
     }
 
     /// Address of the admin API of a broker.
@@ -224,5 +239,13 @@ mod tests {
         let (ports, port, _listener) = ports.unwrap();
         let told = ports.check_free("orders").unwrap_err().to_string();
         assert!(told.starts_with(&format!("port {port} (amqp of orders-0) cannot be listened at")), "{told}");
+    }
+
+    #[test]
+    fn an_optional_listener_takes_no_port_that_another_may_need() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        for (base, port) in [(None, taken.local_addr().unwrap().port()), (None, 5673), (Some(20_000), 15_672)] {
+            assert_eq!(Ports::new(&cluster(""), 3, base).unwrap().optional(port, 0), "127.0.0.1:0", "{port}");
+        }
     }
 }

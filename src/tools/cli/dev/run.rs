@@ -3,13 +3,13 @@
 use std::{
     future::Future,
     io::{self, Write},
+    net::SocketAddr,
     path::PathBuf,
     pin::pin,
     time::{Duration, Instant},
 };
 
 use ferrymq_admin_api::{Client, ClientError, Configuration, Listener, Protocol};
-use ferrymq_api::ListenerProtocol;
 
 use super::{
     Arguments, CertificateError, DesiredError, Launch, PlaceError, PortError, certificate,
@@ -27,6 +27,10 @@ use super::{
 
 /// The default memory threshold for backpressure. It covers all brokers, which share one process.
 const MEMORY: u64 = 2 << 30;
+
+/// The listeners that are added unless the file has one of their protocol. Their names are longer than a file's can be.
+const DEFAULT_LISTENERS: [(&str, Protocol, u16); 2] =
+    [("default-management", Protocol::Management, 15_672), ("default-prometheus", Protocol::Prometheus, 15_692)];
 
 /// A report that keeps changing is printed at this interval.
 const SHOW_AT_LEAST: Duration = Duration::from_secs(2);
@@ -112,12 +116,21 @@ pub async fn run<L: Launch>(
         let name = format!("{}-{ordinal}", cluster.name);
         let listeners = cluster.listeners.iter().map(|listener| Listener {
             name: listener.name.clone(),
-            protocol: match listener.protocol {
-                ListenerProtocol::Amqp => Protocol::Amqp,
-            },
+            protocol: listener.protocol.into(),
             address: ports.listener(&listener.name, ordinal),
             tls: certificate.as_ref().filter(|_| listener.tls).map(|made| made.directory.clone()),
         });
+        let mut listeners: Vec<_> = listeners.collect();
+        for (name, protocol, port) in DEFAULT_LISTENERS {
+            if listeners.iter().all(|listener| listener.protocol != protocol) {
+                listeners.push(Listener {
+                    name: name.to_owned(),
+                    protocol,
+                    address: ports.optional(port, ordinal),
+                    tls: None,
+                });
+            }
+        }
         let configuration = Configuration {
             cluster: cluster.name.clone(),
             data_directory: place.path(&name),
@@ -126,7 +139,7 @@ pub async fn run<L: Launch>(
             admin_listen: ports.admin(ordinal),
             metrics_listen: None,
             token_file: token_file.clone(),
-            listeners: listeners.collect(),
+            listeners,
             internal_tls: None,
             memory_high_water_bytes: Some(high_water(cluster.memory_high_water, brokers)),
             archive: None,
@@ -138,7 +151,8 @@ pub async fn run<L: Launch>(
         configurations.push(configuration);
     }
 
-    say(out, &format!("{}: starting {brokers} brokers; their data is in {}\n", cluster.name, place.root().display()));
+    let starting =
+        format!("{}: starting {brokers} brokers; their data is in {}\n", cluster.name, place.root().display());
     let screen = Screen {
         cluster: cluster.name.clone(),
         lines: configurations.iter().zip(0..).map(|(configuration, ordinal)| line(configuration, ordinal)).collect(),
@@ -159,6 +173,12 @@ pub async fn run<L: Launch>(
     };
     let named = |ordinal: u32| format!("{}-{ordinal}", cluster.name);
     let mut crew = started.map_err(|(ordinal, why)| DevError::Start { broker: named(ordinal), why })?;
+
+    // Ports that the system chooses are known only now.
+    if let Some(first) = configurations.first() {
+        say(out, &web_addresses(first, &crew.addresses));
+    }
+    say(out, &starting);
 
     let mut supervision = Supervision { reconciler, screen, running: desired, brokers, mirrors, notes: Vec::new() };
     let watch = Watch::new(arguments.file.clone(), text);
@@ -328,10 +348,24 @@ fn configuration_file(cluster: &str, ordinal: u32) -> String {
     format!("{cluster}-{ordinal}.json")
 }
 
+/// Returns the lines that say where a broker serves the console and the metrics.
+fn web_addresses(configuration: &Configuration, bound: &[(String, SocketAddr)]) -> String {
+    let url = |protocol| {
+        let listener = configuration.listeners.iter().find(|listener| listener.protocol == protocol)?;
+        let (_, address) = bound.iter().find(|(name, _)| *name == listener.name)?;
+        Some(format!("http{}://{address}", if listener.tls.is_some() { "s" } else { "" }))
+    };
+    let console = url(Protocol::Management).map(|url| format!("Console: {url} (user guest, password guest)\n"));
+    let metrics = url(Protocol::Prometheus).map(|url| format!("Metrics: {url}/metrics\n"));
+    console.into_iter().chain(metrics).collect()
+}
+
 fn line(configuration: &Configuration, ordinal: u32) -> BrokerLine {
-    let clients = configuration.listeners.iter().map(|listener| match listener.protocol {
-        Protocol::Amqp => format!("amqp{}://{}", if listener.tls.is_some() { "s" } else { "" }, listener.address),
-    });
+    let clients = configuration
+        .listeners
+        .iter()
+        .filter(|listener| listener.protocol == Protocol::Amqp)
+        .map(|listener| format!("amqp{}://{}", if listener.tls.is_some() { "s" } else { "" }, listener.address));
     BrokerLine {
         name: format!("{}-{ordinal}", configuration.cluster),
         phase: String::new(),

@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    net::TcpListener as StdListener,
+    net::{SocketAddr, TcpListener as StdListener},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard,
@@ -102,6 +102,10 @@ struct FakeBroker {
 }
 
 impl LaunchedBroker for FakeBroker {
+    fn addresses(&self) -> Vec<(String, SocketAddr)> {
+        vec![("default-management".to_owned(), SocketAddr::from(([127, 0, 0, 1], 40_000)))]
+    }
+
     async fn ended(&mut self) -> String {
         let end = self.cluster.known().end.clone();
         if self.ordinal == 1 {
@@ -388,6 +392,14 @@ async fn a_cluster_is_recorded_and_then_formed_with_the_guest() {
     }
     dev.stop().await;
     assert_eq!(cluster.known().running, 0);
+}
+
+#[tokio::test]
+async fn the_bound_address_of_the_console_is_printed() {
+    let home = Home::new();
+    let dev = home.start(&FakeCluster::default());
+    dev.paper.shows("Console: http://127.0.0.1:40000 ").await;
+    dev.stop().await;
 }
 
 #[tokio::test]

@@ -225,7 +225,11 @@ fn wanted(user: &CheckedUser, recorded: &Recorded) -> UserDeclared {
 }
 
 fn ready(user: &CheckedUser, password: &str) -> String {
-    let may = if user.permissions.is_empty() { ", and may do nothing: it has no permissions" } else { "" };
+    let may = if user.permissions.is_empty() && user.tags.is_empty() {
+        ", and may do nothing: it has no permissions"
+    } else {
+        ""
+    };
     format!("clients log in as {}, password {password}{may}", user.name)
 }
 

@@ -120,14 +120,14 @@ impl Access {
         let token = self.secret(format!("{cluster}-token"), "token").await?;
         let authority = self.secret(format!("{cluster}-internal-ca"), CA_FILE).await?;
         let trust = Trust::new(authority.as_bytes(), &format!("{cluster}-nodes.{}.svc", self.namespace))?;
-        let forward = Forward::to(self.api::<Pod>(), pod, ADMIN_PORT).await?;
+        let forward = Forward::to(self.api::<Pod>(), pod, ADMIN_PORT, None).await?;
         // The token is only sent to a server that presents a certificate from the cluster's own authority.
         let client = AdminClient::over_tls(&format!("https://{}", forward.address()), &token, &trust)?;
         Ok(Broker { client, _forward: forward })
     }
 
     /// Returns the value of `key` in the Secret `name`, as text.
-    async fn secret(&self, name: String, key: &str) -> Result<String, PluginError> {
+    pub(crate) async fn secret(&self, name: String, key: &str) -> Result<String, PluginError> {
         let found = self.api::<Secret>().get_opt(&name).await;
         let found = found.map_err(|error| PluginError::read(format!("Secret {name}"), &error))?;
         let bytes = found.and_then(|secret| secret.data?.remove(key)).map(|bytes| bytes.0);

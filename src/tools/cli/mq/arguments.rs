@@ -43,6 +43,17 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
+    /// Opens the console in a browser, signed in as the default user, and forwards a port to it until Ctrl-C.
+    Console {
+        /// The MessageQueue.
+        name: String,
+        /// Only prints the link.
+        #[arg(long)]
+        no_browser: bool,
+        /// The port on this machine; a free one by default.
+        #[arg(long, value_name = "PORT")]
+        port: Option<u16>,
+    },
     /// Empties a broker while clients go on; its MessageQueue must be paused.
     Drain {
         /// The broker's pod, such as orders-2.

@@ -53,6 +53,27 @@ pub enum PluginError {
         /// The error from the last broker tried.
         reason: String,
     },
+    /// The cluster has no management listener.
+    #[error(
+        "MessageQueue {cluster} has no listener for the console. This adds one, and restarts the brokers one at a time:\n  \
+         kubectl patch -n {namespace} mq/{cluster} --type=json -p '{patch}'"
+    )]
+    NoConsole {
+        /// The cluster.
+        cluster: String,
+        /// Its namespace.
+        namespace: String,
+        /// The JSON patch that adds the listener.
+        patch: String,
+    },
+    /// The console cannot be reached.
+    #[error("the console of {cluster} cannot be reached: {reason}; see `kubectl mq status {cluster}`")]
+    Console {
+        /// The cluster.
+        cluster: String,
+        /// The cause.
+        reason: String,
+    },
     /// A broker refused.
     #[error("{0}")]
     Call(String),

@@ -14,8 +14,8 @@ use crate::mq::PluginError;
 /// The port of a broker's admin API.
 pub(crate) const ADMIN_PORT: u16 = 7500;
 
-/// The maximum number of concurrent connections.
-const MOST: usize = 8;
+/// The maximum number of concurrent connections. Each browser keeps about six open.
+const MOST: usize = 32;
 
 /// A pod's port, forwarded to a loopback address that every local process can reach. Closed when it is dropped.
 pub(crate) struct Forward {
@@ -24,8 +24,9 @@ pub(crate) struct Forward {
 }
 
 impl Forward {
-    pub(crate) async fn to(pods: Api<Pod>, pod: &str, port: u16) -> Result<Self, PluginError> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.map_err(PluginError::Listen)?;
+    /// Listens at the port `local`, or at a free one.
+    pub(crate) async fn to(pods: Api<Pod>, pod: &str, port: u16, local: Option<u16>) -> Result<Self, PluginError> {
+        let listener = TcpListener::bind(("127.0.0.1", local.unwrap_or(0))).await.map_err(PluginError::Listen)?;
         let address = listener.local_addr().map_err(PluginError::Listen)?;
         let task = tokio::spawn(serve(listener, pods, pod.to_owned(), port));
         Ok(Self { address, task })

@@ -12,17 +12,19 @@
 //! |---|---|
 //! | `arguments.rs` | what is typed |
 //! | `access.rs` | `Access`: the resources of one cluster, and a broker that answers |
-//! | `forward.rs` | a broker's admin port, on this machine |
+//! | `forward.rs` | a broker's port, on this machine |
 //! | `view.rs` | a cluster as its status has it, and what comes next |
 //! | `status.rs`, `topics.rs` | pictures and tables: pure |
 //! | `follow.rs` | the picture, again and again, until there is nothing to do |
 //! | `drain.rs` | a broker is emptied, or has its share again |
+//! | `console.rs` | opens the console in a browser, signed in |
 //! | `bundle/` | everything that helps somebody who cannot look: one file, without Secrets |
 //! | `paint.rs` | colours, on a terminal only |
 
 mod access;
 mod arguments;
 mod bundle;
+mod console;
 mod drain;
 mod error;
 mod follow;
@@ -78,6 +80,7 @@ async fn carry_out(arguments: &Arguments, out: &mut impl Write, terminal: bool) 
             let topics = topics::Row::all(&access.topics(name.as_deref()).await?);
             write(out, &output.written(&topics, |topics| topics::draw(topics))?)?;
         }
+        Command::Console { name, no_browser, port } => console::run(&access, name, *port, !no_browser, out).await?,
         Command::Drain { broker } => drain::drain(&access, broker, out).await?,
         Command::Undrain { broker } => drain::undrain(&access, broker, out).await?,
         Command::Follow { name } => return follow::run(&access, name, out, paint).await,

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use ferrymq_admin_api::{Configuration, InternalTls, Listener, Protocol};
-use ferrymq_api::{Cluster, ListenerProtocol};
+use ferrymq_admin_api::{Configuration, InternalTls, Listener};
+use ferrymq_api::Cluster;
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::json;
 
@@ -75,9 +75,7 @@ fn configuration(cluster: &Cluster) -> Configuration {
             .iter()
             .map(|listener| Listener {
                 name: listener.name.clone(),
-                protocol: match listener.protocol {
-                    ListenerProtocol::Amqp => Protocol::Amqp,
-                },
+                protocol: listener.protocol.into(),
                 address: format!("[::]:{}", listener.port),
                 tls: listener.tls.then(|| names::CLIENT_TLS_DIRECTORY.into()),
             })

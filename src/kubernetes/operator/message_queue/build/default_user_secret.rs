@@ -68,6 +68,8 @@ pub(crate) fn binding_entries(cluster: &Cluster, binding: &Binding<'_>) -> BTree
     if let Some(secure) = secure {
         entries.insert(SECURE_PORT_KEY, secure.port.to_string());
         entries.insert(SECURE_URI_KEY, uri(secure));
+    }
+    if cluster.listeners.iter().any(|listener| listener.tls) {
         entries.extend(binding.authorities.map(|authorities| (AUTHORITIES_KEY, authorities.to_owned())));
     }
     entries.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into_bytes()))).collect()
@@ -107,5 +109,16 @@ mod tests {
         assert_eq!(text("uri"), "amqp://user-1:p%40ss%2F@orders.shop.svc:5672/");
         assert_eq!(text("amqps-uri"), "amqps://user-1:p%40ss%2F@orders.shop.svc:5671/");
         assert_eq!((text("amqps-port"), text("ca.crt")), ("5671".to_owned(), "PEM".to_owned()));
+    }
+
+    #[test]
+    fn the_uri_is_never_that_of_a_management_listener() {
+        let cluster = cluster(
+            "{storage: {size: 1Gi}, tls: {}, listeners: [{name: web, protocol: management, port: 15671, tls: true}, \
+             {name: amqp, protocol: amqp, port: 5672}, {name: scrape, protocol: prometheus, port: 15692}]}",
+        );
+        let data = default_user_secret(&cluster, &credentials(), Some("PEM")).data.unwrap();
+        assert_eq!(data["uri"].0, b"amqp://user-1:p%40ss%2F@orders.shop.svc:5672/");
+        assert!(data.contains_key("ca.crt") && !data.contains_key("amqps-uri"));
     }
 }

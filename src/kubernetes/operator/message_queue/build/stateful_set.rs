@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ferrymq_api::Cluster;
+use ferrymq_api::{Cluster, ListenerPort, ListenerProtocol};
 use k8s_openapi::{
     api::{
         apps::v1::{
@@ -98,8 +98,13 @@ fn claim(cluster: &Cluster, plan: &Plan) -> PersistentVolumeClaim {
 /// A setting that is added in a later version must be left out while it has its default: else that version, once
 /// installed, would restart every broker.
 pub(crate) fn input(cluster: &Cluster) -> String {
+    // Both HTTP protocols have one scheme, and a change from one to the other needs a restart.
+    let spoken = |listener: &ListenerPort| match listener.protocol {
+        ListenerProtocol::Prometheus => listener.protocol.as_str(),
+        ListenerProtocol::Amqp | ListenerProtocol::Management => listener.scheme(),
+    };
     let listeners: Vec<Value> =
-        cluster.listeners.iter().map(|listener| json!([listener.name, listener.scheme(), listener.port])).collect();
+        cluster.listeners.iter().map(|listener| json!([listener.name, spoken(listener), listener.port])).collect();
     let mut input = json!({
         "image": cluster.pods.image,
         "pullPolicy": cluster.pods.pull_policy.map(ferrymq_api::ImagePullPolicy::as_str),

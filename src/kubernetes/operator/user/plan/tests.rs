@@ -256,6 +256,7 @@ async fn a_user_that_is_nobodys_is_taken_as_it_is_unless_it_was_left_between_two
             password_version: version.to_owned(),
             permissions: Vec::new(),
             restrictions: Default::default(),
+            tags: Vec::new(),
         };
         let view = UserView { declared: Some(nobodys), ..view(&user) };
         assert_eq!(declared(next(&user, &observed(SPEC, Some(view)))).stale_owner.as_deref(), stale_owner, "{version}");
@@ -339,4 +340,14 @@ fn a_user_waits_for_a_virtual_host_that_its_cluster_names() {
         let outcome = awaiting_hosts(Plan::VirtualHostNotFound(String::new()), &user, &observed);
         assert_eq!(matches!(outcome, Plan::ClusterNotReady(_)), waits, "{host}");
     }
+}
+
+#[tokio::test]
+async fn while_the_password_is_missing_tags_are_revoked_and_not_granted() {
+    let spec = "{cluster: orders, tags: [monitoring, policymaker]}";
+    let mut observed = observed(spec, Some(view(&user(spec))));
+    observed.password = Some(Err("there is no Secret".to_owned()));
+    let edited = user(&spec.replace("policymaker", "administrator"));
+    assert_eq!(declared(next(&edited, &observed)).declaration.tags, ["monitoring"]);
+    assert_eq!(as_permitted(&edited, &observed).unwrap().tags, ["monitoring", "policymaker"]);
 }

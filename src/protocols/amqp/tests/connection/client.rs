@@ -10,7 +10,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_amqp::{
-    Settings,
+    Settings, Transport,
     codec::{
         self, BasicConsume, BasicDeliver, BasicPublish, ChannelClose, ChannelOpen, ConfirmSelect, ConnectionClose,
         ConnectionOpen, ConnectionStartOk, ConnectionTuneOk, ContentHeader, Frame, FrameKind, Method, PROTOCOL_HEADER,
@@ -62,7 +62,8 @@ impl Client {
         let (shutdown, stopped) = watch::channel(false);
         let address = Ipv4Addr::from_bits(NEXT_ADDRESS.fetch_add(1, Ordering::Relaxed));
         let (broker, settings, peer) = (broker.clone(), Arc::new(settings), SocketAddr::from((address, 40_000)));
-        let server = tokio::spawn(ferrymq_amqp::serve_watched(broker, other, has_gone, peer, settings, stopped));
+        let transport = Transport::unbound(peer);
+        let server = tokio::spawn(ferrymq_amqp::serve_watched(broker, other, has_gone, transport, settings, stopped));
         Self { address, socket, server, shutdown, input: BytesMut::new() }
     }
 

@@ -17,6 +17,7 @@ mod library;
 mod memory;
 mod publishing;
 mod reading;
+mod register;
 mod replies;
 mod timeouts;
 mod transactions;

@@ -21,7 +21,7 @@ use super::{
     definitions::{Binding, Definitions, Exchange, Permission, Policy, Queue, TopicPermission, User},
     side::Endpoint,
 };
-use crate::told::told;
+use crate::{escaped::escaped, told::told};
 
 /// The timeout of a call. A broker with 100,000 queues is slow to answer.
 const CALL: Duration = Duration::from_secs(60);
@@ -252,19 +252,6 @@ impl Management {
 /// TLS that trusts nobody.
 fn nobody() -> rustls::ClientConfig {
     rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
-}
-
-/// Percent-encodes `name` as a path segment.
-fn escaped(name: &str) -> String {
-    let mut escaped = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]
