@@ -115,6 +115,14 @@ impl Home {
         self.folder.path().join(format!("data/shop/shop-{ordinal}.json"))
     }
 
+    /// Runs one broker of a stopped dev as a process of its own.
+    pub(crate) fn start_alone(&self, ordinal: u16) -> Dev {
+        let mut command = Command::new(binary());
+        command.args(["broker", "--config"]).arg(self.configuration(ordinal));
+        command.env("FERRYMQ_NODE_NAME", format!("shop-{ordinal}")).env("FERRYMQ_LOG", "error");
+        Dev::start(command)
+    }
+
     /// Runs a `ferrymq broker` on the data of its first broker, with other ports. What that prints is its log.
     pub(crate) fn start_broker(&self) -> Dev {
         let first: Configuration = serde_json::from_slice(&fs::read(self.configuration(0)).unwrap()).unwrap();

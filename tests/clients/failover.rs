@@ -25,12 +25,7 @@ impl Failover {
     pub(crate) fn start() -> Self {
         let home = Home::with(SHOP);
         home.start().stop();
-        let broker = |ordinal| {
-            let mut command = Command::new(binary());
-            command.args(["broker", "--config"]).arg(home.configuration(ordinal));
-            command.env("FERRYMQ_NODE_NAME", format!("shop-{ordinal}")).env("FERRYMQ_LOG", "error");
-            Dev::start(command)
-        };
+        let broker = |ordinal| home.start_alone(ordinal);
         let cluster = Self { leader: Some(broker(LEADER)), _followers: [0, 1].map(broker), home };
         cluster.gather_leadership();
         cluster

@@ -7,6 +7,7 @@
 //! | `failover.rs` | three broker processes, of which the leader can be killed |
 //! | `features.rs` | tests of queue rules, routing, transactions and limits, and the tests of amqp091-go |
 //! | `frameworks.rs` | tests of each framework and of the shop: on one broker, on three, through a change of leader |
+//! | `management.rs` | the test of the management API and the console |
 //! | `with_lapin.rs` | the client program in Rust |
 //! | `main.rs` | the other tests: each program; a file saved, broken and mended; stop and start |
 //!
@@ -18,6 +19,7 @@ mod dev;
 mod failover;
 mod features;
 mod frameworks;
+mod management;
 mod programs;
 mod with_lapin;
 

@@ -20,6 +20,8 @@ pub(crate) enum Program<'a> {
     Java(&'a str),
     /// A file in `node/`, without its extension.
     Node(&'a str),
+    /// The same, for a program that drives Chromium.
+    Browser(&'a str),
     /// A folder in `go/`.
     Go(&'a str),
 }
@@ -31,9 +33,20 @@ impl Program<'_> {
     ///
     /// What it printed, where it ended with anything but success.
     pub(crate) fn run(self, arguments: &[&str], midway: &mut dyn FnMut()) -> Result<String, String> {
+        self.run_with(&[], arguments, midway)
+    }
+
+    /// Does the same as [`Self::run`], with these environment variables.
+    pub(crate) fn run_with(
+        self,
+        variables: &[(&str, String)],
+        arguments: &[&str],
+        midway: &mut dyn FnMut(),
+    ) -> Result<String, String> {
         let told = |error: io::Error| format!("{self:?} cannot be run: {error}");
         let (output, writer) = io::pipe().map_err(told)?;
         let mut command = self.command()?;
+        command.envs(variables.iter().cloned());
         command.args(arguments).stdin(Stdio::piped()).stdout(writer.try_clone().map_err(told)?).stderr(writer);
         let mut child = command.spawn().map_err(told)?;
         // The output ends only when our copies of the writer are closed too.
@@ -68,6 +81,10 @@ impl Program<'_> {
             Self::Node(name) => {
                 command = Command::new("node");
                 command.env("NODE_PATH", node_modules()?).arg(here().join(format!("node/{name}.js")));
+            }
+            Self::Browser(name) => {
+                run(Command::new("chromium").arg("--version")).map(drop).or_else(|_| debian(&["chromium"]))?;
+                command = Self::Node(name).command()?;
             }
             Self::Go(name) => {
                 command = Command::new(go_binaries()?.join(name));
@@ -156,7 +173,7 @@ fn node_modules() -> Result<PathBuf, String> {
 
 /// Returns the folder with the programs in Go and the tests of amqp091-go, compiled.
 fn go_binaries() -> Result<PathBuf, String> {
-    installed("go", &["go.mod", "suite/main.go", "suite/relay.go", "watermill/main.go"], |root| {
+    installed("go", &["go.mod", "suite/main.go", "suite/relay.go", "terraform/main.go", "watermill/main.go"], |root| {
         let go = |arguments: &[&str], output: &Path, package: &str| {
             run(Command::new("go").args(arguments).arg("-o").arg(output).arg(package).current_dir(here().join("go")))
         };

@@ -6,10 +6,11 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs`, `retries.rs`, `rules.rs` | the tests |
+//! | `main.rs`, `definitions.rs`, `expiry.rs`, `large.rs`, `limits.rs`, `retries.rs`, `rules.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
+mod definitions;
 #[allow(dead_code, reason = "the tests of clients use more of it")]
 #[path = "../clients/dev.rs"]
 mod dev;

@@ -13,6 +13,9 @@ use lapin::{Channel, Connection, ConnectionProperties};
 /// How long anything may take that RabbitMQ is asked for.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// `guest:guest` in base64.
+pub(crate) const GUEST: &str = "Z3Vlc3Q6Z3Vlc3Q=";
+
 /// A virtual host of it.
 pub(crate) struct Rabbit {
     pub(crate) virtual_host: &'static str,
@@ -83,20 +86,24 @@ pub(crate) async fn channel(uri: &str) -> (Connection, Channel) {
     (connection, channel)
 }
 
-fn must(method: &str, path: &str, body: &str) -> String {
+pub(crate) fn must(method: &str, path: &str, body: &str) -> String {
     let (status, answer) = ask(method, path, body);
     assert!((200..300).contains(&status), "{method} {path}: {status} {answer}");
     answer
 }
 
-/// One call, as guest; HTTP 1.0, so that the answer ends with its connection.
-fn ask(method: &str, path: &str, body: &str) -> (u16, String) {
-    let base = management();
+/// One call, as guest.
+pub(crate) fn ask(method: &str, path: &str, body: &str) -> (u16, String) {
+    ask_at(&management(), GUEST, method, path, body)
+}
+
+/// One call to either side; HTTP 1.0, so that the answer ends with its connection.
+pub(crate) fn ask_at(base: &str, login: &str, method: &str, path: &str, body: &str) -> (u16, String) {
     let mut socket = TcpStream::connect(base.trim_start_matches("http://")).unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let length = body.len();
     let request = format!(
-        "{method} {path} HTTP/1.0\r\nauthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\ncontent-type: application/json\r\n\
+        "{method} {path} HTTP/1.0\r\nauthorization: Basic {login}\r\ncontent-type: application/json\r\n\
          content-length: {length}\r\n\r\n{body}"
     );
     socket.write_all(request.as_bytes()).unwrap();

@@ -23,6 +23,7 @@
 //! | `attributes.rs` | the queues of a Topic get every attribute and a policy, which act |
 //! | `gitops.rs` | what is at rest has no diff; what tools that wait make of a status |
 //! | `plugin.rs` | `kubectl mq` |
+//! | `console.rs` | the management listener, tags of users, and `kubectl mq console` |
 //! | `metrics.rs` | what brokers and the operator say of themselves in figures |
 //! | `backups.rs` | a cluster is backed up, lost with its namespace, and made again of its archive |
 //! | `backup_gap.rs` | the store is away for too long: the gap is told, and no restore leads into it |
@@ -91,6 +92,7 @@ mod bad_weather;
 mod bench;
 mod clients;
 mod command;
+mod console;
 mod disk_full;
 mod exposure;
 mod faults;

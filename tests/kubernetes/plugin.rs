@@ -131,13 +131,13 @@ async fn bundle(world: &World, plugin: &Plugin) {
 }
 
 /// The plugin, where kubectl finds it.
-struct Plugin {
+pub(crate) struct Plugin {
     folder: tempfile::TempDir,
     namespace: String,
 }
 
 impl Plugin {
-    fn new(world: &World) -> Self {
+    pub(crate) fn new(world: &World) -> Self {
         let binary = PathBuf::from(env::var_os("FERRYMQ_BIN").expect("FERRYMQ_BIN names the binary"));
         let folder = tempfile::tempdir().expect("a temporary folder");
         symlink(&binary, folder.path().join("kubectl-mq")).expect("a link can be made");
@@ -146,11 +146,16 @@ impl Plugin {
 
     /// `kubectl mq …` in the story's namespace: what it prints where it succeeds, else what it complains of.
     fn run(&self, arguments: &[&str]) -> Result<String, String> {
+        settle(self.command(arguments).output().expect("kubectl is in the path"))
+    }
+
+    /// The same command, not yet started.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let path = env::var_os("PATH").unwrap_or_default();
         let folders = std::iter::once(self.folder.path().to_owned()).chain(env::split_paths(&path));
         let path = env::join_paths(folders.filter(|folder| folder != Path::new(""))).expect("a path of folders");
         let mut kubectl = Command::new("kubectl");
         kubectl.arg("mq").args(arguments).args(["--namespace", &self.namespace]).env("PATH", path);
-        settle(kubectl.output().expect("kubectl is in the path"))
+        kubectl
     }
 }
